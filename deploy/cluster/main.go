@@ -54,11 +54,11 @@ func (e childError) Error() string { return fmt.Sprintf("exit status %d", int(e)
 // exitCode prints err, unless a child already has, and returns the exit code. A clean shutdown
 // after a signal returns 0.
 func exitCode(err error, stderr io.Writer) int {
-	var child childError
+	child, fromChild := errors.AsType[childError](err)
 	switch {
 	case err == nil, errors.Is(err, flag.ErrHelp):
 		return 0
-	case errors.As(err, &child):
+	case fromChild:
 		return int(child)
 	default:
 		_, _ = fmt.Fprintf(stderr, "cluster: %v\n", err)

@@ -79,11 +79,11 @@ func whatToTry(bin, urls string) string {
 // childExit converts the result of waiting for the child to this command's error. The child's exit
 // code is preserved, even after a shutdown signal. A child that was killed is reported as an error.
 func childExit(ctx context.Context, err error) error {
-	var exit *exec.ExitError
+	exit, exited := errors.AsType[*exec.ExitError](err)
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &exit) && exit.ExitCode() > 0:
+	case exited && exit.ExitCode() > 0:
 		return childError(exit.ExitCode())
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
 		return nil // the child exited with 0 after SIGTERM

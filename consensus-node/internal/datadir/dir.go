@@ -140,12 +140,12 @@ func (d Dir) openError(part string, err error) error {
 	if errors.Is(err, store.ErrForeign) { // damage can hide Holdfast's bucket too
 		err = cmp.Or(d.databaseDamage(), err)
 	}
-	var damage *wal.DamageError
+	_, damaged := errors.AsType[*wal.DamageError](err)
 	separate := part == "raft log" && d.WALDir != ""
 	switch {
 	case separate && errors.Is(err, vfs.ErrLocked):
 		return refuse("--wal-dir %s is in use by another process: stop that process or choose another directory", d.WALDir)
-	case separate && !errors.As(err, &damage):
+	case separate && !damaged:
 		return failure.Wrap(failure.Config, "the raft log in --wal-dir "+d.WALDir+" cannot be opened", err)
 	case errors.Is(err, vfs.ErrLocked), errors.Is(err, store.ErrInUse):
 		return refuse("data directory %s is in use by another process: stop that process or choose another --data-dir", d.Path)
@@ -158,7 +158,7 @@ func (d Dir) openError(part string, err error) error {
 			d.Path, d.LogDir(), logElsewhere)
 	case errors.Is(err, store.ErrCorrupt), errors.Is(err, store.ErrUnreadable):
 		return failure.Wrap(failure.Storage, "refusing to start", fmt.Errorf("%w; %s", err, rebuildHint))
-	case errors.As(err, &damage):
+	case damaged:
 		return failure.Wrap(failure.Storage, "the "+part+" is damaged", err)
 	}
 	return failure.Wrap(failure.Storage, fmt.Sprintf("the %s in %s cannot be opened", part, d.Path), err)

@@ -50,8 +50,12 @@ func (e *Error) toGRPC() (internal bool, out error) {
 
 // statusOf returns the gRPC status in err's chain, without the internal text wrapped around it.
 func statusOf(err error) (*status.Status, bool) {
-	var s interface{ GRPCStatus() *status.Status }
-	if !errors.As(err, &s) || s.GRPCStatus() == nil {
+	type statusError interface {
+		error
+		GRPCStatus() *status.Status
+	}
+	s, ok := errors.AsType[statusError](err)
+	if !ok || s.GRPCStatus() == nil {
 		return nil, false
 	}
 	return s.GRPCStatus(), true

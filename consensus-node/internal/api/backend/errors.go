@@ -39,10 +39,10 @@ func (b *Backend) Redirect(ctx context.Context, call *consensusv1.Call, leader u
 // it on another member if only this node's role was the obstacle, or here after backpressure. A
 // timeout goes to the client.
 func (b *Backend) Refused(ctx context.Context, call *consensusv1.Call, err error) *consensusv1.Answer {
-	var notLeader *raftnode.NotLeaderError
-	switch {
-	case errors.As(err, &notLeader):
+	if notLeader, ok := errors.AsType[*raftnode.NotLeaderError](err); ok {
 		return b.Redirect(ctx, call, notLeader.Leader)
+	}
+	switch {
 	case errors.Is(err, raftnode.ErrTooManyUncommitted), errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests):
 		answer := b.Failed(ctx, call, rpctypes.ErrGRPCRequestTooManyRequests)
 		answer.NotProposed = true

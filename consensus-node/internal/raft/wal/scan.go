@@ -95,8 +95,8 @@ func (s *scan) end(cur *segment) error {
 // upTo reads a segment whose successor is missing or corrupt, to visit its records and find the last
 // intact index. Damage in this segment takes precedence over err.
 func (s *scan) upTo(cur *segment, err error) error {
-	var damage *DamageError
-	if !errors.As(err, &damage) {
+	damage, ok := errors.AsType[*DamageError](err)
+	if !ok {
 		return err
 	}
 	if err := s.segment(cur, nil); err != nil {
