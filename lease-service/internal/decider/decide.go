@@ -49,7 +49,11 @@ func (c *Core) Decide(now time.Duration, limit int) Decision {
 	if !c.loaded || !c.Current(now) || c.paused() {
 		return Decision{}
 	}
-	return Decision{Epoch: c.Epoch(), Sequence: c.sequence, IDs: c.clocks.Due(now, limit)}
+	due := c.clocks.Due(now, limit)
+	for _, id := range due {
+		c.checkOwner(id)
+	}
+	return Decision{Epoch: c.Epoch(), Sequence: c.sequence, IDs: due}
 }
 
 // SetGrace makes Decide spare the leases that are overdue by less than grace; see assignment.Contact. While no

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 )
 
 // Verdict determines the response to a request about a lease.
@@ -45,9 +46,18 @@ func (c *Core) KeepAlive(now, arrived time.Duration, id int64) (Verdict, int64) 
 		c.clocks.Start(id, now+c.timing.Of(retryGrace))
 		return Wait, 0
 	}
+	c.checkOwner(id)
 	c.clocks.Renew(id, expiry.Deadline(now, lease.TTLS))
 	c.clocks.NoteRenewal(now, id, expiry.ByKeepAlive)
 	return Known, lease.TTLS
+}
+
+// checkOwner asserts that this instance owns a lease that it is about to renew or expire.
+func (c *Core) checkOwner(id int64) {
+	if invariants.Enabled {
+		owner, known := c.memberships.Owner(id)
+		invariants.Check(known && owner == c.self, "an instance acted on a lease that it does not own")
+	}
 }
 
 // Remaining returns the remaining TTL of a lease in whole seconds if the verdict is Known. The lease may

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 )
 
 const (
@@ -89,6 +90,7 @@ func (q *queue) take(into []queued, n int) []queued {
 	into = append(into, q.writes[:n]...)
 	clear(q.writes[:n])
 	q.writes = q.writes[n:]
+	invariants.Check(q.bytes >= 0 && (len(q.writes) > 0 || q.bytes == 0), "the size of a queue of writes is wrong")
 	return into
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 )
 
 // Resolve delivers an outcome from apply. It drops one without a waiter, such as another node's or
@@ -136,9 +137,11 @@ func (p *Packer) End() {
 func (p *Packer) forget(w *waiter) {
 	delete(p.waiting, w.id)
 	w.pack.open--
+	invariants.Check(w.pack.open >= 0, "a write got two outcomes")
 	if w.pack.open == 0 {
 		delete(p.packs, w.pack)
 		p.inFlightBytes -= w.pack.bytes
+		invariants.Check(p.inFlightBytes >= 0, "the bytes of a pack were released twice")
 		p.Resume()
 	}
 }

@@ -19,6 +19,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
@@ -230,6 +231,7 @@ type step struct {
 	vals     mvcc.Values
 	res      Result
 	sequence uint64 // lease sequence before the entry
+	revision int64  // before the entry
 	feed     packed.Writer
 	caller   auth.Caller // of the current command
 	// span is the current command's tracing span context. ahead estimates what the remaining commands will
@@ -240,12 +242,15 @@ type step struct {
 
 func (m *Machine) begin(index, term uint64, vals mvcc.Values) *step {
 	m.index, m.term, m.view = index, term, nil
-	s := &step{m: m, vals: vals, sequence: m.leases.Sequence()}
+	s := &step{m: m, vals: vals, sequence: m.leases.Sequence(), revision: m.kv.Revision()}
 	s.res.Batch.Index, s.res.Batch.Term = index, term
 	return s
 }
 
 func (s *step) finish() Result {
+	invariants.Check(s.m.kv.Revision() >= s.revision, "an entry lowered the revision")
+	invariants.Check(s.m.leases.Sequence() >= s.sequence, "an entry lowered the lease sequence")
+	invariants.Check(len(s.res.LeaseChanges) == len(s.res.LeaseRevisions), "a lease change has no revision")
 	if now := s.m.leases.Sequence(); now != s.sequence {
 		s.res.Batch.Put(schema.OwnLease, []byte(lease.SequenceKey), lease.SequenceRow(now))
 	}
