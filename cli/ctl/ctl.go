@@ -1,5 +1,5 @@
-// Package ctl has the subcommand ctl of holdfast. It is not part of package cli, because importing
-// etcdctl changes cobra's settings for the whole process.
+// Package ctl has the subcommand ctl of holdfast. It is not part of package cli, because etcdctl
+// reads the arguments of the process and exits it.
 package ctl
 
 import (

@@ -10,7 +10,7 @@ import (
 )
 
 // Main runs the subcommand that src.Args names, or else a member, until it finishes or ctx ends.
-// It lacks the subcommand ctl, because etcdctl changes cobra's settings and exits the process.
+// It lacks the subcommand ctl, because etcdctl reads os.Args and exits the process.
 func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	return program.Run(ctx, src, stdout, stderr)
 }

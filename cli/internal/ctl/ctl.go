@@ -14,24 +14,14 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
-	_ "unsafe" // for go:linkname
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
+	"go.etcd.io/etcd/pkg/v3/cobrautl"
 
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
-
-// root is etcdctl's root command, which ctlv3 does not export.
-//
-//go:linkname root go.etcd.io/etcd/etcdctl/v3/ctlv3.rootCmd
-var root *cobra.Command
-
-// Importing ctlv3 enables abbreviations for all commands of the process. Holdfast's own must not have
-// them, because each new command could break a script that uses one.
-func init() { cobra.EnablePrefixMatching = false }
 
 // Command returns the ctl subcommand.
 func Command() command.Command {
@@ -48,11 +38,12 @@ func Command() command.Command {
 func run(ctx context.Context, in command.Input) error {
 	src, stdout, stderr := config.Source{Args: in.Args, Env: in.Env}, in.Stdout, in.Stderr
 	signal.Reset(os.Interrupt, syscall.SIGTERM) // etcdctl does not follow the context that these cancel
+	// etcdctl accepts abbreviated commands. Holdfast's own do not, because each new one could break a script.
 	cobra.EnablePrefixMatching = true
 	os.Args = append([]string{os.Args[0]}, src.Args...)
 	if command.IsCompletion(src.Args) {
 		completeGlobalFlags(src.Args, stdout)
-		return ctlv3.Start()
+		return root.Execute()
 	}
 	err := cmp.Or(dropCredentials(src.Args), checkCommand(src.Args), exportVariables(src.Env), hideSecrets(),
 		explainComparisons())
@@ -75,7 +66,9 @@ func run(ctx context.Context, in command.Input) error {
 	if err := cmp.Or(checkDisarm(ctx, src), checkHashKV(ctx, src)); err != nil {
 		return err
 	}
-	ctlv3.MustStart()
+	if root.Execute() != nil { // cobra has printed the error
+		os.Exit(cobrautl.ExitError)
+	}
 	return nil
 }
 

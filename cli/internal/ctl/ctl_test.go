@@ -9,12 +9,16 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
 	"go.etcd.io/etcd/pkg/v3/cobrautl"
 	"golang.org/x/net/dns/dnsmessage"
 
@@ -25,7 +29,16 @@ import (
 // recordVariable makes the test binary run as holdfast. Its value is the address in the SRV record of example.test.
 const recordVariable = "TEST_SRV_RECORD"
 
+// originalVariable makes the test binary run as etcdctl itself.
+const originalVariable = "TEST_ORIGINAL_ETCDCTL"
+
 func TestMain(m *testing.M) {
+	if os.Getenv(originalVariable) != "" {
+		os.Args = slices.Delete(os.Args, 1, 2) // the word "ctl"
+		ctlv3.MustStart()
+		return
+	}
+	cobra.EnablePrefixMatching = false // importing ctlv3 has set it
 	record, err := netip.ParseAddrPort(os.Getenv(recordVariable))
 	if err != nil {
 		os.Exit(m.Run())
@@ -81,6 +94,28 @@ func runCtl(t *testing.T, record, env, args, stdin string) (string, int) {
 	cmd.Env, cmd.Stdin = append(strings.Fields(env), recordVariable+"="+record), strings.NewReader(stdin)
 	output, _ := cmd.CombinedOutput()
 	return string(output), cmd.ProcessState.ExitCode()
+}
+
+// If this fails after an update of etcdctl, add its new commands and flags to root.go.
+func TestTheCommandsAndGlobalFlagsAreThoseOfEtcdctl(t *testing.T) {
+	// list returns the groups of each match in the output.
+	list := func(env, args, pattern string) (found []string) {
+		output, code := runCtl(t, "127.0.0.1:1", env, args, "")
+		require.Zero(t, code, output)
+		for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(output, -1) {
+			found = append(found, strings.Join(match[1:], " "))
+		}
+		require.NotEmpty(t, found, output)
+		return found
+	}
+	const original = originalVariable + "=1"
+	const commands = `(?m)^  ([a-z-]+)  +(\S.*)$`
+	require.Equal(t, list(original, "help", commands), list("", "help", commands))
+
+	const shorthandNameTypeDefault = `(?m)^ +(-\w, )?(--[a-z-]+)(?:\[\S+\]|( \w+))?  .*?(\(default .*\))?$`
+	flags := list("", "options", shorthandNameTypeDefault)
+	flags = slices.DeleteFunc(flags, func(flag string) bool { return strings.Contains(flag, "--password-file") })
+	require.Equal(t, list(original, "options", shorthandNameTypeDefault), flags)
 }
 
 // Each case has endpoints of its own beside the domain, so that a failure cannot reach the default port.

@@ -1,4 +1,4 @@
-// Package program is the standalone server with all subcommands but ctl, whose import changes cobra's settings.
+// Package program is the standalone server with all subcommands but ctl, which takes over the process.
 // Package embed does not import it, so a program that embeds a member links none of the subcommands.
 package program
 

@@ -114,12 +114,12 @@ var rules = []rule{
 		},
 		because: "a service uses etcd's client only for its Lock and Election recipes, and for a discovery service",
 	},
-	{imports: []string{"go.etcd.io/etcd/etcdctl"}, allowed: []string{"cli/internal/ctl"}, because: changesCobra},
-	{imports: []string{ours + "/cli/internal/ctl"}, allowed: []string{"cli/ctl"}, because: changesCobra},
-	{imports: []string{ours + "/cli/ctl"}, allowed: []string{"deploy/holdfast", "tests"}, because: changesCobra},
+	{imports: []string{"go.etcd.io/etcd/etcdctl"}, allowed: []string{"cli/internal/ctl"}, because: ownsProcess},
+	{imports: []string{ours + "/cli/internal/ctl"}, allowed: []string{"cli/ctl"}, because: ownsProcess},
+	{imports: []string{ours + "/cli/ctl"}, allowed: []string{"deploy/holdfast", "tests"}, because: ownsProcess},
 }
 
-const changesCobra = "importing etcdctl changes cobra's settings, also in a program that embeds a member"
+const ownsProcess = "etcdctl reads os.Args and exits the process, which a program that embeds a member must not do"
 
 // layerRules returns the rules that the table of layers stands for.
 func layerRules() (list []rule) {
