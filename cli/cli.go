@@ -17,7 +17,8 @@ import (
 // Commands returns all subcommands, the most common first. offline are the consensus node's commands, which
 // work on its files, and extra are further commands of the program.
 func Commands(offline, extra []command.Command) []command.Command {
+	backups := backup.Command(history.DeclarePrefixRestore, history.BackupLog())
 	return slices.Concat([]command.Command{status.Command()}, extra, history.Commands(),
-		[]command.Command{top.Command(), backup.Command(), migrate.Standby()},
+		[]command.Command{top.Command(), backups, migrate.Standby()},
 		migrate.Extend(offline))
 }

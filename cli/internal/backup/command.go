@@ -22,15 +22,16 @@ import (
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
-// Command returns the backup command with its subcommands.
-func Command() command.Command {
+// Command returns the backup command with its subcommands. The package of history and undo supplies the two that
+// work on keys: the half of "backup restore" that has --prefix, and "backup log".
+func Command(declarePrefix func(*pflag.FlagSet) PrefixRestore, log command.Command) command.Command {
 	const summary = "Back up a cluster continuously and restore any revision."
 	return command.Command{Name: "backup", Summary: summary, Commands: []command.Command{
 		verb("run", "Copy every change of a cluster to a directory or to S3-compatible storage.", declareRun),
 		verb("restore", "Write a snapshot file for a revision or time, or put a prefix back into a cluster.",
-			declareRestore),
+			func(f *pflag.FlagSet) connect.Action { return declareRestore(f, declarePrefix(f)) }),
 		verb("list", "List the revisions and times that a backup can restore.", declareList),
-		verb("log", "List when keys were changed or deleted, to find the revision to restore.", declareLog),
+		log,
 		verb("verify", "Replay a backup and compare its hashes.", declareVerify),
 		verb("keygen", "Create a key file for encrypted backups.", declareKeygen),
 	}}

@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
-	"time"
+	"slices"
 
 	"github.com/spf13/pflag"
 
@@ -16,39 +15,38 @@ import (
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
-// restoreFlags are the flags of "backup restore".
+// PrefixRestore runs "backup restore --prefix" for the point of a backup that the other flags have selected.
+type PrefixRestore func(ctx context.Context, c connect.Console, from *replay.Source, at replay.Target) error
+
+// restoreFlags are the flags of "backup restore", except for those that only --prefix has.
 type restoreFlags struct {
-	set                            *pflag.FlagSet
-	from                           *Location
-	cluster                        *connect.Flags
-	tempDir                        *string
-	target                         replay.Target
-	time, output, prefix, toPrefix string
-	deleteExtra, dryRun, yes       bool
-	includeLeased                  bool
-	timeout                        time.Duration
+	set           *pflag.FlagSet
+	from          *Location
+	tempDir       *string
+	target        replay.Target
+	time, output  string
+	restorePrefix PrefixRestore
 }
 
-func declareRestore(f *pflag.FlagSet) connect.Action {
-	r := &restoreFlags{set: f, from: DeclareLocation(f, "from"), cluster: connect.Declare(f, ""), tempDir: declareTempDir(f)}
+func declareRestore(f *pflag.FlagSet, restorePrefix PrefixRestore) connect.Action {
+	r := &restoreFlags{set: f, from: DeclareLocation(f, "from"), tempDir: declareTempDir(f)}
+	r.restorePrefix = restorePrefix
 	f.Int64Var(&r.target.Revision, "revision", 0, "Revision to restore. Without it or --time, the end of the backup is restored.")
 	f.StringVar(&r.time, "time", "", "The point to restore: "+history.WhenForms+".")
 	f.Uint32Var(&r.target.Timeline, "timeline", 0, "Timeline to restore from, as numbered by backup list; a restored cluster starts a new one. Needed if timelines of different generations have the revision, or the end.")
 	f.StringVar(&r.output, "output", "", "New snapshot `file` to write.")
 	f.BoolVar(&r.target.Compact, "compact", false, "With --output, drop the history before the restored revision, which gives the smallest file.")
-	f.StringVar(&r.prefix, "prefix", "", "Instead of writing a file, put the keys with this prefix back into the cluster at --endpoints.")
-	f.BoolVar(&r.deleteExtra, "delete-extra", false, "With --prefix, also delete its keys that did not exist at the restored revision.")
-	f.BoolVar(&r.includeLeased, "include-leased", false,
-		"With --prefix, also restore the keys of locks and elections, and take keys from their leases.")
-	f.BoolVar(&r.dryRun, "dry-run", false, "With --prefix, list the keys that would be written or deleted, and change nothing.")
-	f.StringVar(&r.toPrefix, "to-prefix", "", "With --prefix, write its keys under this prefix instead, without their leases.")
-	f.BoolVar(&r.yes, "yes", false,
-		"With --prefix, do not ask before changing keys in another cluster than the one that was backed up.")
-	f.DurationVar(&r.timeout, "command-timeout", 0,
-		"With --prefix, time to wait for each response of the cluster, including retries; 0 means no limit.")
-	command.Mark(f, command.Harmless, "compact", "dry-run")
+	command.Mark(f, command.Harmless, "compact")
 	command.Mark(f, command.LocalPath, "output")
 	return r.run
+}
+
+var onlyWithPrefix = []string{"prefix", "to-prefix", "endpoints", "delete-extra", "dry-run"}
+
+// isSet reports whether a flag is given and, if it is a switch, turned on.
+func (r *restoreFlags) isSet(name string) bool {
+	on, err := r.set.GetBool(name)
+	return on || err != nil && r.set.Changed(name)
 }
 
 func (r *restoreFlags) check() error {
@@ -57,16 +55,12 @@ func (r *restoreFlags) check() error {
 		return command.BadInput("--revision and --time exclude each other")
 	case r.set.Changed("revision") && r.target.Revision < 1:
 		return command.BadInput("--revision is %d: must be at least 1", r.target.Revision)
-	case (r.output == "") == (r.prefix == ""):
+	case (r.output == "") == (r.set.Lookup("prefix").Value.String() == ""):
 		return command.BadInput("pass either --output, or --prefix with --endpoints")
-	case r.output != "" && (r.set.Changed("prefix") || r.set.Changed("to-prefix") || r.deleteExtra || r.dryRun || r.set.Changed("endpoints")):
+	case r.output != "" && slices.ContainsFunc(onlyWithPrefix, r.isSet):
 		return command.BadInput("--output excludes --prefix, --to-prefix, --endpoints, --delete-extra and --dry-run")
 	case r.target.Compact && r.output == "":
 		return command.BadInput("--compact needs --output")
-	case r.set.Changed("to-prefix") && r.toPrefix == "":
-		return command.BadInput("--to-prefix must not be empty")
-	case r.deleteExtra && r.toPrefix != "" && r.toPrefix != r.prefix && strings.HasPrefix(r.prefix, r.toPrefix):
-		return command.BadInput("--delete-extra with --to-prefix %q would delete the keys under --prefix", r.toPrefix)
 	case !r.set.Changed("time"):
 		return nil
 	}
@@ -86,8 +80,10 @@ func (r *restoreFlags) run(ctx context.Context, c connect.Console) error {
 	if err != nil {
 		return err
 	}
-	if r.prefix != "" {
-		return adviseRevision(r.putBack(ctx, c, replayer))
+	if r.output == "" {
+		defer replayer.Close()
+		source := &replay.Source{Replayer: replayer, Timeline: r.target.Timeline, TempDir: *r.tempDir}
+		return r.restorePrefix(ctx, c, source, r.target)
 	}
 	result, err := replayer.Restore(ctx, r.target, r.output)
 	if err != nil {

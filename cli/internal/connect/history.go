@@ -34,5 +34,5 @@ func (c *Client) History(logger *slog.Logger, timeout time.Duration) *history.Cl
 		}
 		return err
 	}
-	return &history.Cluster{Conn: c, Retry: retry, Reset: c.Reset, RequireLeader: true}
+	return &history.Cluster{Conn: c, Retry: retry, Reset: c.Reset, RequireLeader: true, User: c.User()}
 }

@@ -1,7 +1,7 @@
-// Package history implements the commands history, diff, undo, export, import, copy and move with
-// services/cluster/history.
+// Package history implements the commands history, diff, undo, export, import, copy, move, backup log and
+// backup restore --prefix with services/cluster/history. Those that write keys share one proposal.
 //
-// Keys and values are untrusted. They reach the output only through showKey, shellPrefix, package keyfile and the
+// Keys and values are untrusted. They reach the output only through showKey, Go's quoting, package keyfile and the
 // renderers of values, which let no control character through.
 package history
 
@@ -36,7 +36,7 @@ func Commands() []command.Command {
 		}),
 		connect.Command(declareDiff, command.Command{
 			Name: "diff", Argument: "KEY", Details: diffDetails + whenDetails, ErrorCode: exitTrouble,
-			Summary: "Show how a key or prefix has changed since a revision or time.",
+			Summary: "Show how a key or prefix has changed since a revision or time, or differs from a file.",
 		}),
 		connect.Command(declareUndo, command.Command{
 			Name: "undo", Argument: "REVISION", Details: undoDetails + whenDetails,
@@ -189,8 +189,13 @@ func (o *options) open(ctx context.Context, c connect.Console, needsCluster bool
 	case o.set.Changed("timeline"), o.set.Changed("encryption-key-file"):
 		return command.BadInput("--timeline and --encryption-key-file need --from")
 	}
+	return o.use(ctx, s, needsCluster, use)
+}
+
+// use is the rest of open, for a session that has its backup if there is one.
+func (o *options) use(ctx context.Context, s session, needsCluster bool, use func(session) error) error {
 	if s.backup == nil || needsCluster {
-		client, err := o.connection.Connect(ctx, c.Logger)
+		client, err := o.connection.Connect(ctx, s.Logger)
 		if err != nil {
 			return err
 		}
@@ -199,7 +204,7 @@ func (o *options) open(ctx context.Context, c connect.Console, needsCluster bool
 			return err
 		}
 		s.client = client
-		s.cluster = client.History(c.Logger, o.timeout)
+		s.cluster = client.History(s.Logger, o.timeout)
 		defer s.noteLag()
 	}
 	err := use(s)
@@ -299,6 +304,13 @@ func advise(err error) error {
 	}
 	if _, ok := errors.AsType[*history.UnplacedError](err); ok {
 		return fmt.Errorf(`%w; choose a revision with "holdfast history" and pass it instead`, err)
+	}
+	if half, ok := errors.AsType[*history.HalfMoveError](err); ok {
+		if half.From == nil {
+			return fmt.Errorf("nothing was changed: %w; undo it as a user who may write both sides", half)
+		}
+		return fmt.Errorf(`nothing was changed: %w; take it back with "holdfast undo %s", without --prefix`,
+			half, half.Revisions)
 	}
 	switch {
 	case errors.Is(err, history.ErrSpool):

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/services/cluster/history"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
@@ -29,7 +30,8 @@ FROM and TO are prefixes if both end with a slash, or with --prefix.
 	transferDetails = `
 
 It shows what it will do and asks first. It skips keys with a lease, and those that a client writes meanwhile,
-and then exits with 4. Run it again to finish it after an interruption. "holdfast undo last" takes it back.`
+and then exits with 4. With --exclude-leased, keys with a lease do not count. Run it again to finish it after an
+interruption. "holdfast undo last" takes it back.`
 )
 
 type copyCommand struct {
@@ -69,15 +71,26 @@ func (m *copyCommand) transfer(from, to string) (history.Transfer, error) {
 	switch {
 	case from == "" || to == "":
 		return t, command.BadInput("FROM and TO must not be empty")
-	case from == to, !t.OneKey && (strings.HasPrefix(from, to) || strings.HasPrefix(to, from)):
-		return t, command.BadInput("%s overlap", both)
+	case from == to, !t.OneKey && overlap(from, to):
+		return t, command.BadInput("%s overlap; %s", both, m.prefixAdvice(from, to))
 	case !m.prefixes && strings.HasSuffix(from, "/") != strings.HasSuffix(to, "/"):
-		return t, command.BadInput("only one of %s ends with a slash: pass two keys or two prefixes, or add --prefix",
-			both)
+		return t, command.BadInput("only one of %s ends with a slash: pass two keys or two prefixes", both)
 	case t.OneKey && t.DeleteExtra:
-		return t, command.BadInput("--delete-extra needs prefixes: end FROM and TO with a slash, or add --prefix")
+		return t, command.BadInput("--delete-extra needs prefixes; %s", m.prefixAdvice(from, to))
 	}
-	return t, nil
+	return t, m.checkLeases()
+}
+
+func overlap(a, b string) bool { return strings.HasPrefix(a, b) || strings.HasPrefix(b, a) }
+
+// prefixAdvice says how to transfer the keys under two names, in a form that the command accepts.
+func (m *copyCommand) prefixAdvice(from, to string) string {
+	from, to = strings.TrimSuffix(from, "/")+"/", strings.TrimSuffix(to, "/")+"/"
+	if overlap(from, to) {
+		return fmt.Sprintf("to %s keys between such prefixes, go through a third one", m.name)
+	}
+	return fmt.Sprintf("for the keys under them, run: holdfast %s %s %s",
+		m.name, logging.ShellWord(from), logging.ShellWord(to))
 }
 
 func (m *copyCommand) run(ctx context.Context, c connect.Console) error {
@@ -87,13 +100,13 @@ func (m *copyCommand) run(ctx context.Context, c connect.Console) error {
 	}
 	return m.open(ctx, c, true, func(s session) error {
 		p := m.propose(s, m.name, m.tempDir)
-		defer p.plan.Close()
-		err := p.executeTransfer(ctx, p.plan.AddCopy(ctx, t))
+		defer p.close()
+		err := p.executeTransfer(ctx, p.plan.AddCopy(ctx, t, nil))
 		switch {
+		case errors.Is(err, history.ErrNoMatch) && t.OneKey:
+			return fmt.Errorf("nothing was changed: %w %s; FROM and TO name single keys; %s",
+				err, showKey([]byte(t.From)), m.prefixAdvice(t.From, t.To))
 		case errors.Is(err, history.ErrNoMatch):
-			if t.OneKey {
-				m.hintAtPrefix(c)
-			}
 			return fmt.Errorf("nothing was changed: %w %s", err, showKey([]byte(t.From)))
 		case errors.Is(err, history.ErrNotAtomic):
 			return fmt.Errorf("nothing was changed: %w, but they are too many, have leases or have just changed; "+
@@ -103,12 +116,15 @@ func (m *copyCommand) run(ctx context.Context, c connect.Console) error {
 	})
 }
 
+// errCompactedMeanwhile replaces a *history.CutError whose usual advice, a backup, does not apply.
+var errCompactedMeanwhile = errors.New("the cluster was compacted during the comparison; run the command again")
+
 // executeTransfer is execute for an import, a copy or a move. planErr is the result of making its plan.
 func (p *proposal) executeTransfer(ctx context.Context, planErr error) error {
-	if _, cut := errors.AsType[*history.CutError](planErr); cut { // the usual advice, a backup, does not apply
-		return errors.New("nothing was changed: the cluster was compacted during the comparison; run the command again")
+	if _, cut := errors.AsType[*history.CutError](planErr); cut {
+		return fmt.Errorf("nothing was changed: %w", errCompactedMeanwhile)
 	} else if planErr != nil {
-		return planErr
+		return p.refusal(planErr)
 	}
 	return p.execute(ctx)
 }

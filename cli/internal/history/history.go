@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/cluster/history"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process/command"
@@ -42,6 +43,26 @@ func declareHistory(f *pflag.FlagSet) connect.Action {
 	f.IntVar(&h.limit, "limit", defaultLimit, "Number of revisions on a page; 0 lists all.")
 	f.VarP(h.format, "write-out", "w", "Output format. json has the keys in base64.")
 	return h.run
+}
+
+// BackupLog returns "backup log", which is history with a required --from.
+func BackupLog() command.Command {
+	declare := func(f *pflag.FlagSet) connect.Action {
+		run := declareHistory(f)
+		f.Lookup("from").Usage = "The backup's `bucket`: a directory or an s3:// URL. Required."
+		f.Lookup("prefix").Usage = "List only the keys with this prefix."
+		return func(ctx context.Context, c connect.Console) error {
+			if !f.Changed("from") {
+				return command.BadInput("--from is required")
+			}
+			return run(ctx, c)
+		}
+	}
+	const summary = "List when keys were changed or deleted, to find the revision to restore."
+	return connect.Command(declare, command.Command{
+		Name: "log", Argument: "KEY", Summary: summary,
+		Details: summary + "\nThis is another name for \"holdfast history --from\"." + whenDetails,
+	})
 }
 
 func (h *historyCommand) run(ctx context.Context, c connect.Console) error {
@@ -173,6 +194,12 @@ func (h *historyCommand) list(ctx context.Context, s session, source history.Sou
 		}
 		end.listed++
 	}
+	if end.listed == 0 && end.cut != nil && q.Keys.End == "" {
+		var err error
+		if end.compacted, err = compactedChange(ctx, source, q.Keys, end.cut); err != nil {
+			return err
+		}
+	}
 	page.finish(end)
 	if err := out.Flush(); err != nil {
 		return err
@@ -184,4 +211,18 @@ func (h *historyCommand) list(ctx context.Context, s session, source history.Sou
 		return h.checkSelection(ctx, s.Console, source, q.Keys)
 	}
 	return nil
+}
+
+// compactedChange returns the revision of the last change of a key, if the key exists and that change is before a cut.
+func compactedChange(
+	ctx context.Context, source history.Source, key api.Range, cut *history.CutError,
+) (revision int64, err error) {
+	err = source.View(ctx, history.When{}, key, func(now history.State) error {
+		found, err := now.Get(ctx, [][]byte{[]byte(key.Key)})
+		if err == nil && found[0].GetModRevision() <= cut.Oldest {
+			revision = found[0].GetModRevision()
+		}
+		return err
+	})
+	return revision, err
 }

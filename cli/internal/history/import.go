@@ -1,10 +1,12 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -15,56 +17,102 @@ import (
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
-const importDetails = `Writes the keys of a file that differ from the cluster's. FILE is a flat mapping from keys to
+const importDetails = `Writes the keys of a file that differ from the cluster's. FILE is a mapping from keys to
 values in YAML or JSON, or the output of "etcdctl get -w json" or "consul kv export", of at most 256 MiB.
 With "-", the command reads standard input.
 
   holdfast import app.yaml                                  Create and update the keys of the file
-  holdfast import app.yaml --prefix /app/ --delete-extra    Make /app/ match the file` + transferDetails
+  holdfast import app.yaml --prefix /app/ --delete-extra    Make /app/ match the file
+  holdfast import app.yaml --flatten --add-prefix /app/     Write a nested file under /app/` + transferDetails
+
+// fileFlags are the flags that select and name the keys of a file, which import and diff share.
+type fileFlags struct {
+	flags                             *pflag.FlagSet
+	addPrefix                         string
+	flatten, deleteExtra, onlyMissing bool
+}
+
+func declareFile(f *pflag.FlagSet) *fileFlags {
+	flags := &fileFlags{flags: f}
+	f.StringVar(&flags.addPrefix, "add-prefix", "",
+		"Put this `prefix` before each key of the file. Like --prefix, it bounds --delete-extra.")
+	f.BoolVar(&flags.flatten, "flatten", false, "Read a nested file, and join the path to each value with slashes.")
+	f.BoolVar(&flags.deleteExtra, "delete-extra", false,
+		"Count the keys under --prefix or --add-prefix that the file lacks as keys to delete.")
+	f.BoolVar(&flags.onlyMissing, "only-missing", false, "Leave each key that exists as it is.")
+	return flags
+}
 
 type importCommand struct {
 	*options
 	*writeFlags
-
-	transfer history.Transfer
+	*fileFlags
 }
 
 func declareImport(f *pflag.FlagSet) connect.Action {
-	i := &importCommand{options: declareCluster(f), writeFlags: declareWrites(f)}
-	f.StringVar(&i.transfer.To, "prefix", "", "Refuse a file that has a key outside this `prefix`.")
-	f.BoolVar(&i.transfer.DeleteExtra, "delete-extra", false, "Delete the keys under --prefix that the file lacks.")
+	i := &importCommand{declareCluster(f), declareWrites(f), declareFile(f)}
+	f.StringVar(&i.prefix, "prefix", "", "Refuse a file that has a key outside this `prefix`.")
 	return i.run
 }
 
 func (i *importCommand) run(ctx context.Context, c connect.Console) error {
-	if i.transfer.DeleteExtra && i.transfer.To == "" {
-		return command.BadInput("--delete-extra needs a --prefix that is not empty")
+	transfer, err := i.transfer(i.prefix)
+	if err := cmp.Or(err, i.checkLeases()); err != nil {
+		return err
 	}
+	file, err := i.load(ctx, c, c.Args[0], transfer)
+	if err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	return i.open(ctx, c, true, func(s session) error {
+		p := i.propose(s, "import", i.tempDir)
+		defer p.close()
+		return p.executeTransfer(ctx, p.plan.AddImport(ctx, transfer, file.Keys(), file.Checksum))
+	})
+}
+
+// transfer validates the flags. prefix is the value of --prefix, which applies to the keys after --add-prefix.
+func (f *fileFlags) transfer(prefix string) (history.Transfer, error) {
+	t := history.Transfer{To: prefix, DeleteExtra: f.deleteExtra, OnlyMissing: f.onlyMissing}
+	if strings.HasPrefix(f.addPrefix, prefix) {
+		t.To = f.addPrefix
+	}
+	switch {
+	case f.flags.Changed("add-prefix") && f.addPrefix == "":
+		return t, command.BadInput("--add-prefix must not be empty")
+	case !overlap(f.addPrefix, prefix):
+		return t, command.BadInput("--add-prefix %q puts every key outside --prefix %q", f.addPrefix, prefix)
+	case f.deleteExtra && t.To == "":
+		return t, command.BadInput("--delete-extra needs a --prefix or an --add-prefix that is not empty")
+	case f.deleteExtra && f.onlyMissing:
+		return t, command.BadInput("--only-missing and --delete-extra exclude each other")
+	}
+	return t, nil
+}
+
+// load is read, except that it returns when ctx ends.
+func (f *fileFlags) load(
+	ctx context.Context, c connect.Console, path string, t history.Transfer,
+) (*keyfile.File, error) {
+	options := keyfile.Options{Prefix: t.To, AddPrefix: f.addPrefix, Flatten: f.flatten, Complete: t.DeleteExtra}
 	// A read of a pipe or terminal cannot be cancelled, so an interrupted command leaves it to the process's exit.
 	var file *keyfile.File
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		file, err = i.read(c.Args[0], c.Reporter)
+		file, err = read(path, options, c.Reporter)
 		done <- err
 	}()
 	select {
 	case <-ctx.Done():
-		return advise(ctx.Err())
+		return nil, advise(ctx.Err())
 	case err := <-done:
-		if err != nil {
-			return fmt.Errorf("nothing was changed: %w", err)
-		}
+		return file, err
 	}
-	return i.open(ctx, c, true, func(s session) error {
-		p := i.propose(s, "import", i.tempDir)
-		defer p.plan.Close()
-		return p.executeTransfer(ctx, p.plan.AddImport(ctx, i.transfer, file.Keys(), file.Checksum))
-	})
 }
 
 // read reads the file at a path, or standard input for "-".
-func (i *importCommand) read(path string, reporter *progress.Reporter) (_ *keyfile.File, err error) {
+func read(path string, options keyfile.Options, reporter *progress.Reporter) (_ *keyfile.File, err error) {
 	source := os.Stdin
 	if path == "-" {
 		path = "standard input"
@@ -87,7 +135,13 @@ func (i *importCommand) read(path string, reporter *progress.Reporter) (_ *keyfi
 	}
 	task := reporter.Start("reading", progress.Bytes, info.Size())
 	defer task.End()
-	file, err := keyfile.Read(io.TeeReader(source, task), i.transfer.To)
+	text := io.TeeReader(source, task)
+	if !info.Mode().IsRegular() {
+		if text, err = keyfile.Buffer(text); err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	file, err := keyfile.Read(text, options)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

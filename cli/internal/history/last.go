@@ -13,6 +13,10 @@ import (
 func (u *undoCommand) choose(
 	ctx context.Context, p *proposal, ranges api.Ranges, revision int64,
 ) (history.Source, []history.Part, error) {
+	if u.list != nil {
+		parts, err := p.cluster.FindListed(ctx, ranges, u.list)
+		return p.cluster, parts, err
+	}
 	if revision != 0 {
 		return p.find(ctx, ranges, revision)
 	}
@@ -35,6 +39,32 @@ func (u *undoCommand) choose(
 	p.resumes = true
 	p.heading = append(p.heading, fmt.Sprintf("The last change is an unfinished %s. This finishes it.", undoName(undo)))
 	return source, parts, err
+}
+
+// passOverLeased is for a last change of which the plan would write nothing. If that has only keys with a lease, it
+// plans the undo of the newest change that has other keys instead. It returns what the plan reverts.
+func (p *proposal) passOverLeased(
+	ctx context.Context, ranges api.Ranges, source history.Source, last []history.Part,
+) (history.Source, []history.Part, error) {
+	revision, passed, err := p.cluster.LastWithoutLease(ctx, source, ranges, history.Newest(last).Revision)
+	changes := count(int64(passed), "newer change")
+	switch {
+	case err != nil && passed > 0:
+		return nil, nil, fmt.Errorf("after passing over %s of keys with a lease: %w", changes, err)
+	case err != nil, revision == 0, passed == 0:
+		return source, last, err
+	}
+	p.heading = append(p.heading,
+		fmt.Sprintf("Passing over %s of keys with a lease, which the undo would skip.", changes))
+	source, parts, err := p.find(ctx, ranges, revision)
+	if err != nil {
+		return nil, nil, err
+	} else if len(parts) == 0 {
+		return nil, nil, history.ErrReplaced
+	}
+	p.plan.Close()
+	p.plan = p.newPlan()
+	return source, parts, p.plan.AddRevert(ctx, source, parts)
 }
 
 // checkLast keeps a second "undo last" from repeating the mistake that the first one has repaired. An

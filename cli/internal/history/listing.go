@@ -24,6 +24,8 @@ type pageEnd struct {
 	next int64
 	// cut is set if the source has no older revisions.
 	cut *history.CutError
+	// compacted is the last change of the one selected key, if it exists and that change is before the cut.
+	compacted int64
 }
 
 // table has columns of fixed widths, because the rows are not kept in memory.
@@ -61,7 +63,13 @@ func showStamp(s history.Stamp) string {
 }
 
 func (t *table) finish(end pageEnd) {
-	if end.listed == 0 {
+	switch {
+	case end.listed > 0:
+	case end.compacted != 0:
+		fmt.Fprintf(t.out, "The key exists, and was last changed in revision %d.\n", end.compacted)
+	case end.cut != nil:
+		fmt.Fprintf(t.out, "No changes after revision %d.\n", end.cut.Oldest)
+	default:
 		fmt.Fprintln(t.out, "No changes.")
 	}
 	if end.next != 0 {
@@ -115,5 +123,6 @@ func (j *jsonListing) finish(end pageEnd) {
 	if end.cut != nil {
 		oldest = end.cut.Oldest
 	}
-	j.list.end(fmt.Sprintf(`"next_revision":%d,"compact_revision":%d`, end.next, oldest))
+	j.list.end(fmt.Sprintf(`"next_revision":%d,"compact_revision":%d,"mod_revision":%d`,
+		end.next, oldest, end.compacted))
 }

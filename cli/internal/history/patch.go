@@ -18,11 +18,12 @@ import (
 	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
-// patchWriter writes the differences between the states at two revisions as a unified diff.
+// patchWriter writes the differences between two states as a unified diff.
 type patchWriter struct {
 	out                 io.Writer
 	colour, showSecrets bool
-	then, now           int64
+	// then and now say where each state is, as in "at revision 7".
+	then, now string
 }
 
 // The SGR parameters of the kinds of lines.
@@ -61,14 +62,16 @@ func (p patchWriter) line(b *strings.Builder, style, text string) {
 	b.WriteString(text + "\n")
 }
 
-func label(kv *mvccpb.KeyValue, revision int64) string {
+func atRevision(revision int64) string { return fmt.Sprint("at revision ", revision) }
+
+func label(kv *mvccpb.KeyValue, place string) string {
 	switch {
 	case kv == nil:
-		return fmt.Sprint("absent at revision ", revision)
+		return "absent " + place
 	case kv.GetLease() != 0:
-		return fmt.Sprintf("at revision %d, with lease %x", revision, kv.GetLease())
+		return fmt.Sprintf("%s, with lease %x", place, kv.GetLease())
 	}
-	return fmt.Sprint("at revision ", revision)
+	return place
 }
 
 func isSecret(kv *mvccpb.KeyValue) bool {

@@ -18,43 +18,65 @@ import (
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
+// leaseFlags are the flags that say what happens to keys with a lease.
+type leaseFlags struct{ includeLeased, excludeLeased bool }
+
+func declareLeases(f *pflag.FlagSet, includeUsage string) *leaseFlags {
+	l := &leaseFlags{}
+	f.BoolVar(&l.includeLeased, "include-leased", false, includeUsage)
+	f.BoolVar(&l.excludeLeased, "exclude-leased", false,
+		"Leave out keys with a lease, such as registrations, without counting them as skipped.")
+	return l
+}
+
+func (l *leaseFlags) checkLeases() error {
+	if l.includeLeased && l.excludeLeased {
+		return command.BadInput("--include-leased and --exclude-leased exclude each other")
+	}
+	return nil
+}
+
+func (l *leaseFlags) leases() history.Leases {
+	switch {
+	case l.includeLeased:
+		return history.IncludeLeases
+	case l.excludeLeased:
+		return history.ExcludeLeases
+	}
+	return history.SkipLeases
+}
+
 // writeFlags are the flags of the commands that write keys.
 type writeFlags struct {
-	dryRun, yes, includeLeased bool
-	format                     *connect.Format
+	*leaseFlags
+
+	dryRun, yes bool
+	format      *connect.Format
 }
 
 func declareWrites(f *pflag.FlagSet) *writeFlags {
-	w := &writeFlags{}
+	w := &writeFlags{leaseFlags: declareLeases(f,
+		"Also change keys that have or had a lease. That can break locks, elections and registrations.")}
 	f.BoolVar(&w.dryRun, "dry-run", false, "List every key that would be changed or skipped, and change nothing.")
 	f.BoolVarP(&w.yes, "yes", "y", false, "Do not ask for confirmation.")
-	f.BoolVar(&w.includeLeased, "include-leased", false,
-		"Also change keys that have or had a lease. That can break locks, elections and registrations.")
 	w.format = connect.DeclareFormat(f, "simple",
 		"Output format. json has the keys in base64, and moves the preview to standard error.")
 	command.Mark(f, command.Harmless, "dry-run")
 	return w
 }
 
-func (w *writeFlags) leases() history.Leases {
-	if w.includeLeased {
-		return history.IncludeLeases
-	}
-	return history.SkipLeases
-}
-
-// propose returns a proposal with an empty plan, which the caller must close.
+// propose returns a proposal with an empty plan. The caller must close it.
 func (w *writeFlags) propose(s session, name, tempDir string) *proposal {
 	s.client.Announce(s.Stderr, w.dryRun)
-	options := history.Options{Leases: w.leases(), TempDir: tempDir, Progress: s.Reporter.StartKeys}
-	p := &proposal{session: s, writeFlags: w, name: name, text: s.Stdout, plan: history.NewPlan(s.cluster, options)}
+	p := &proposal{session: s, writeFlags: w, name: name, text: s.Stdout, tempDir: tempDir}
+	p.plan = p.newPlan()
 	if w.format.IsJSON() {
 		p.text = s.Stderr
 	}
 	return p
 }
 
-// proposal is a planned undo, import, copy or move, which it shows, has confirmed and applies.
+// proposal is a planned undo, restore, import, copy or move, which it shows, has confirmed and applies.
 type proposal struct {
 	session
 	*writeFlags
@@ -62,8 +84,9 @@ type proposal struct {
 	// name is that of the command.
 	name string
 	// text gets the output that is meant for a person.
-	text io.Writer
-	plan *history.Plan
+	text    io.Writer
+	plan    *history.Plan
+	tempDir string
 	// heading has the sentences that precede the preview.
 	heading []string
 	// repeat names the same undo by its revision, because "last" and "10m" mean something else later.
@@ -72,21 +95,61 @@ type proposal struct {
 	needs int64
 	// resumes is set if "last" has turned out to mean the revision of an unfinished undo.
 	resumes bool
+	// unattended lets the command go on without --yes if there is no terminal on which to ask.
+	unattended bool
 }
 
-func (p *proposal) isUndo() bool { return p.name == "undo" }
+func (p *proposal) newPlan() *history.Plan {
+	options := history.Options{Leases: p.leases(), TempDir: p.tempDir, Progress: p.Reporter.StartKeys}
+	return history.NewPlan(p.cluster, options)
+}
+
+func (p *proposal) close() { p.plan.Close() }
+
+// isUndo reports whether the command returns keys to their past, as opposed to writing new ones.
+func (p *proposal) isUndo() bool { return p.name == "undo" || p.name == "restore" }
 
 // again returns the words that follow "run the command" in an advice.
 func (p *proposal) again() string { return strings.TrimSpace("again " + p.repeat) }
 
-func (p *proposal) execute(ctx context.Context) error {
-	if p.cluster.Copy().GetActive() && !p.dryRun {
+// check returns the error with which the cluster would refuse the plan.
+func (p *proposal) check(ctx context.Context) error {
+	switch {
+	case p.cluster.Copy().GetActive():
 		return fmt.Errorf("nothing was changed: this cluster is a standby or the target of a migration; "+
 			"run the %s on the cluster that it copies", p.name)
-	}
-	if p.cluster.Fenced() && !p.dryRun {
+	case p.cluster.Fenced():
 		return fmt.Errorf("nothing was changed: a promotion or a migration has fenced this cluster; "+
 			"run the %s on the new primary", p.name)
+	}
+	return p.refusal(p.plan.Check(ctx))
+}
+
+// refusal adds to an error from making or checking the plan that nothing was changed, if it is about the plan's keys.
+func (p *proposal) refusal(err error) error {
+	_, isDenied := errors.AsType[*history.DeniedError](err)
+	_, isNeighbour := errors.AsType[*history.NeighbourError](err)
+	switch {
+	case isDenied:
+		return fmt.Errorf("nothing was changed: %w; %s", err, p.permissionAdvice())
+	case isNeighbour, errors.Is(err, history.ErrOnlyLeased):
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	return err
+}
+
+func (p *proposal) permissionAdvice() string {
+	if !p.isUndo() {
+		return "run it as a user who may read and write all of its keys"
+	}
+	return fmt.Sprintf("run it as another user %s, or limit the %s with --prefix to keys that this user may write",
+		p.repeat, p.name)
+}
+
+// execute checks, shows and applies the plan. A dry run differs only in that it stops before the question.
+func (p *proposal) execute(ctx context.Context) error {
+	if err := p.check(ctx); err != nil {
+		return err
 	}
 	if err := p.preview(); err != nil {
 		return err
@@ -139,6 +202,9 @@ func (p *proposal) apply(ctx context.Context, result *applied) (err error) {
 	if errors.Is(err, history.ErrNotAtomic) {
 		return err
 	} else if err != nil {
+		if result.Last != 0 && !p.cluster.LabelsUndos() { // no later command can find these revisions
+			fmt.Fprintf(p.text, "The %s has stopped. %s\n", p.name, takeBack(result.Outcome))
+		}
 		return fmt.Errorf("%w (in %s)", p.stopped(result.Outcome, err), p.client.Name())
 	}
 	p.report(ctx, result.Outcome)
@@ -171,9 +237,13 @@ func (p *proposal) confirm(ctx context.Context) error {
 	if p.yes {
 		return nil
 	}
+	var noTerminal error
+	if !p.unattended {
+		noTerminal = command.BadInput(
+			"nothing was changed: standard input is not a terminal, so confirm the %s with --yes", p.name)
+	}
 	return progress.Confirm(ctx, p.Stderr, "Continue?",
-		fmt.Errorf("the %s was not confirmed; nothing was changed", p.name),
-		command.BadInput("nothing was changed: standard input is not a terminal, so confirm the %s with --yes", p.name))
+		fmt.Errorf("the %s was not confirmed; nothing was changed", p.name), noTerminal)
 }
 
 func (p *proposal) report(ctx context.Context, o history.Outcome) {
@@ -183,7 +253,7 @@ func (p *proposal) report(ctx context.Context, o history.Outcome) {
 	case o.Last:
 		fmt.Fprintf(p.text, "Changed %s in revision %d. To take that back, undo revision %[2]d.\n", changed, o.First)
 	default:
-		advice := takeBack(p.plan.Prefix, o)
+		advice := takeBack(o)
 		if p.plan.Grouped(ctx, o) {
 			advice = fmt.Sprintf("To take all of that back, undo revision %d.", o.Last)
 		}
@@ -193,6 +263,9 @@ func (p *proposal) report(ctx context.Context, o history.Outcome) {
 		fmt.Fprintf(p.text, "Another client, such as a second %s, made the same change to %s meanwhile.\n",
 			p.name, count(n, "key"))
 	}
+	if n := o.Counts[history.Kept]; n > 0 {
+		fmt.Fprintf(p.text, "Another client created %s meanwhile, which the %s has kept.\n", count(n, "key"), p.name)
+	}
 	if o.Estimated > 0 {
 		fmt.Fprintf(p.text, "Granted %s again for %d s, because only a backup records the TTL.\n",
 			count(o.Estimated, "ended lease"), history.EstimatedTTL)
@@ -201,14 +274,13 @@ func (p *proposal) report(ctx context.Context, o history.Outcome) {
 	}
 }
 
-// takeBack says how to revert a change whose revisions the cluster does not group. Its keys have
-// a common prefix that may be empty.
-func takeBack(prefix []byte, o history.Outcome) string {
-	const text = "To take that back, run this with the same connection flags. It also reverts what other clients %s.\n  %s"
-	if word, ok := shellPrefix(prefix); ok {
-		return fmt.Sprintf(text, "have written under the prefix since", fmt.Sprintf("holdfast undo --prefix %s --since %d", word, o.First-1))
+// takeBack says how to revert a change whose revisions the cluster does not group.
+func takeBack(o history.Outcome) string {
+	list := history.ListOf(o.Revisions).String()
+	if o.First == o.Last { // a plain revision would be refused as a part of a larger move
+		list = fmt.Sprintf("%d-%[1]d", o.First)
 	}
-	return fmt.Sprintf(text, "wrote in those revisions", fmt.Sprintf("for r in $(seq %d -1 %d); do holdfast undo $r --yes; done", o.Last, o.First))
+	return "To take that back, run this with the same connection flags:\n  holdfast undo " + list
 }
 
 // stopped returns the error for a plan that did not finish.
@@ -221,17 +293,15 @@ func (p *proposal) stopped(o history.Outcome, cause error) error {
 			"does not clear within seconds, and " + advice + p.compactionWarning()
 	case errors.Is(cause, history.ErrReplaced):
 		return fmt.Errorf("%w; the %s had changed %s by then", cause, p.name, changed)
-	case denied(cause) && !p.isUndo():
-		advice = "run it as a user who may write all of its keys"
 	case denied(cause):
-		advice = "run it as another user " + p.repeat + ", or limit the undo with --prefix to keys that this user may write"
+		advice = p.permissionAdvice()
 	case errors.Is(cause, context.Canceled):
 		reason = "interrupted"
 		fallthrough
 	default: // the last transaction may have taken effect
 		changed = "at least " + changed
 	}
-	left := p.plan.Counts.Writes() - o.Handled()
+	left := max(p.plan.Counts.Writes()-o.Handled(), 0)
 	return fmt.Errorf("%s; the %s has changed %s, and has at most %s left; to finish it, %s",
 		reason, p.name, changed, count(left, "key"), advice)
 }

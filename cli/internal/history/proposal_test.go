@@ -40,15 +40,8 @@ func TestAStoppedUndoSaysHowToFinish(t *testing.T) {
 }
 
 func TestTheCommandThatTakesBackALargeUndo(t *testing.T) {
-	const loop = "for r in $(seq 9 -1 7); do holdfast undo $r --yes; done"
-	for prefix, want := range map[string]string{
-		"/app/":    "holdfast undo --prefix /app/ --since 6",
-		"/it's $x": `holdfast undo --prefix '/it'\''s $x' --since 6`,
-		"/é/\xc3":  "holdfast undo --prefix '/é/' --since 6",
-		"":         loop,
-		"/\x1b/":   loop,
-		"/\xff/":   loop,
-	} {
-		assert.Contains(t, takeBack([]byte(prefix), history.Outcome{First: 7, Last: 9}), ".\n  "+want)
-	}
+	outcome := history.Outcome{Revisions: []int64{7, 8, 9, 12}, First: 7, Last: 12}
+	assert.Contains(t, takeBack(outcome), ":\n  holdfast undo 7-9,12")
+	outcome = history.Outcome{Revisions: []int64{7}, First: 7, Last: 7}
+	assert.Contains(t, takeBack(outcome), ":\n  holdfast undo 7-7")
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
-// planRevert plans the undo of a revision or, for 0, of the last change.
+// planRevert plans the undo of a revision, of the list of revisions or, for 0, of the last change.
 func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int64) error {
 	ranges := api.Ranges{history.Prefix(u.prefix)}
 	source, parts, err := u.choose(ctx, p, ranges, revision)
 	if denied(err) && u.prefix == "" {
-		if ranges, err = p.cluster.Readable(ctx, p.client.User()); err == nil {
+		if ranges, err = p.cluster.Readable(ctx); err == nil {
 			source, parts, err = u.choose(ctx, p, ranges, revision)
 			p.heading = append(p.heading, "Only the keys that this user may read are considered.")
 		}
@@ -26,25 +26,54 @@ func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int6
 	if len(parts) == 0 {
 		return u.notFound(revision)
 	}
-	p.needs = history.Newest(parts).Revision
-	p.repeat = fmt.Sprint("with revision ", p.needs)
-	for _, part := range parts {
-		if err := p.plan.AddRevert(ctx, source, part); err != nil {
+	if err := p.plan.AddRevert(ctx, source, parts); err != nil {
+		return err
+	}
+	isLast := revision == 0 && u.list == nil && !p.resumes
+	if isLast && p.plan.Counts.Writes() == 0 && !u.includeLeased {
+		if source, parts, err = p.passOverLeased(ctx, ranges, source, parts); err != nil {
 			return err
 		}
+	}
+	u.describeParts(ctx, p, parts)
+	if isLast {
+		if err := u.checkLast(ctx, p, source, parts); err != nil {
+			return err
+		}
+	}
+	if u.list != nil || p.backup != nil {
+		return nil
+	}
+	rest, err := p.cluster.RestOfMove(ctx, parts)
+	if rest != nil {
+		return fmt.Errorf("nothing was changed: revision %d is a part of a larger move, which is taken back only "+
+			`whole; run the "holdfast undo" that the move has printed, whose list includes the revisions %s`,
+			history.Newest(parts).Revision, history.ListOf(rest))
+	}
+	return err
+}
+
+// describeParts adds what is reverted to the heading, and records how to name it again.
+func (u *undoCommand) describeParts(ctx context.Context, p *proposal, parts []history.Part) {
+	p.needs = history.Newest(parts).Revision
+	p.repeat = fmt.Sprint("with revision ", p.needs)
+	if u.list != nil {
+		p.repeat = fmt.Sprint("with the revisions ", u.list)
+	}
+	for _, part := range parts {
 		change, at := part.Change, ""
 		if !change.Time.At.IsZero() {
 			at = " at " + history.FormatTime(change.Time.At)
 		}
+		subject := fmt.Sprint("Revision ", change.Revision)
+		if u.list != nil {
+			subject = "Those revisions"
+		}
 		p.heading = append(p.heading,
-			fmt.Sprintf("Revision %d %s%s%s.", change.Revision, describe(change, u.prefix), at, undoNote(change)))
+			fmt.Sprintf("%s %s%s%s.", subject, describe(change, u.prefix), at, undoNote(change)))
 		p.needs = min(p.needs, change.Revisions()[0]-1)
 		p.noteOtherRuns(ctx, part)
 	}
-	if revision == 0 && !p.resumes {
-		return u.checkLast(ctx, p, source, parts)
-	}
-	return nil
 }
 
 // noteOtherRuns names recent undos with the same goal as the one that is taken back, such as a run that
@@ -75,6 +104,9 @@ func (u *undoCommand) notFound(revision int64) error {
 	scope := "that this user may read"
 	if u.prefix != "" {
 		scope = "under " + showKey([]byte(u.prefix))
+	}
+	if u.list != nil {
+		return fmt.Errorf("the revisions %s changed no key %s", u.list, scope)
 	}
 	if revision == 0 {
 		return fmt.Errorf("no revision has changed a key %s", scope)

@@ -5,13 +5,10 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
 
 	"github.com/holdfastdb/holdfast/services/cluster/history"
-	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // showKey returns a key as it is if it is one printable word, and otherwise as a quoted Go string.
@@ -20,17 +17,6 @@ func showKey(key []byte) string {
 		return quoted
 	}
 	return string(key)
-}
-
-// shellPrefix returns a prefix as one word for a shell, without an incomplete last character. It reports false
-// if the prefix is empty or not printable.
-func shellPrefix(prefix []byte) (string, bool) {
-	text := strings.ToValidUTF8(string(prefix), "")
-	if text == "" || !bytes.HasPrefix(prefix, []byte(text)) || len(prefix)-len(text) >= utf8.UTFMax ||
-		strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return "", false
-	}
-	return logging.ShellWord(text), true
 }
 
 // count returns a number with its noun, as in "4,312 keys".

@@ -20,6 +20,7 @@ will do and asks first. Exits with 4 if it skipped keys, which it lists. It skip
 such as locks, unless you pass --include-leased. It knows only keys, not users, roles or members.
 
   holdfast undo 42                            Revert revision 42, except for keys that have another value by now
+  holdfast undo 42-44,47                      Revert those revisions, such as the transactions of a large move on etcd
   holdfast undo last --prefix /app/           Revert the newest revision that changed a key under /app/
   holdfast undo --prefix /app/ --since 10m    Revert everything under /app/, and delete the keys that are newer
   holdfast undo /app/config --since 10m       The same for one key`
@@ -27,15 +28,20 @@ such as locks, unless you pass --include-leased. It knows only keys, not users, 
 type undoCommand struct {
 	*options
 	*writeFlags
+
+	// list is nil unless the argument is a list of revisions.
+	list history.List
 }
 
 func declareUndo(f *pflag.FlagSet) connect.Action {
-	u := &undoCommand{declareOptions(f, "since", "Return --prefix to its state at `WHEN`."), declareWrites(f)}
+	u := &undoCommand{writeFlags: declareWrites(f)}
+	u.options = declareOptions(f, "since", "Return --prefix to its state at `WHEN`.")
 	command.NotKeys(f, `^(last|\d+)$`)
 	return u.run
 }
 
-// check validates the flags. It returns the revision to revert, which is 0 for the last one and with --since.
+// check validates the flags. It returns the revision to revert, which is 0 for the last one, for a list
+// and with --since.
 func (u *undoCommand) check(args []string) (revision int64, _ error) {
 	argument, hasArgument := "", len(args) > 0
 	if hasArgument {
@@ -43,6 +49,7 @@ func (u *undoCommand) check(args []string) (revision int64, _ error) {
 	}
 	revision, err := strconv.ParseInt(argument, 10, 64)
 	isRevision := err == nil || argument == "last"
+	list, isList := history.ParseList(argument)
 	switch since := u.set.Changed("since"); {
 	case u.set.Changed("prefix") && u.prefix == "":
 		return 0, command.BadInput("--prefix must not be empty")
@@ -53,16 +60,21 @@ func (u *undoCommand) check(args []string) (revision int64, _ error) {
 		return 0, command.BadInput("--since needs --prefix or a key")
 	case since, argument == "last":
 		return 0, nil
+	case isList && !isRevision && u.set.Changed("from"):
+		return 0, command.BadInput("a list of revisions excludes --from: undo them one at a time, the newest first")
+	case isList && !isRevision:
+		u.list = list
+		return 0, nil
 	case err != nil || revision < 1:
-		return 0, command.BadInput(`the revision is %q: must be a positive number or "last"; `+
-			`for a time, use --prefix with --since; for a key, add --since`, argument)
+		return 0, command.BadInput(`the revision is %q: must be a positive number, "last", or an ascending list `+
+			`such as 7-9,12; for a time, use --prefix with --since; for a key, add --since`, argument)
 	}
 	return revision, nil
 }
 
 func (u *undoCommand) run(ctx context.Context, c connect.Console) error {
 	revision, err := u.check(c.Args)
-	if err != nil {
+	if err := cmp.Or(err, u.checkLeases()); err != nil {
 		return err
 	}
 	keys, keysErr := u.keys(c.Args)
@@ -75,7 +87,7 @@ func (u *undoCommand) run(ctx context.Context, c connect.Console) error {
 	}
 	return u.open(ctx, c, true, func(s session) error {
 		p := u.propose(s, "undo", u.tempDir)
-		defer p.plan.Close()
+		defer p.close()
 		if u.set.Changed("since") {
 			err = u.planRestore(ctx, p, keys, since)
 		} else {
@@ -84,7 +96,7 @@ func (u *undoCommand) run(ctx context.Context, c connect.Console) error {
 		if _, cut := errors.AsType[*history.CutError](err); cut || errors.Is(err, history.ErrBeforeStart) {
 			return fmt.Errorf("nothing was changed: %w", err)
 		} else if err != nil {
-			return err
+			return p.refusal(err)
 		}
 		return p.execute(ctx)
 	})
@@ -104,7 +116,7 @@ func (u *undoCommand) planRestore(ctx context.Context, p *proposal, keys api.Ran
 		if err := p.prove(ctx, source, keys, then.Point()); err != nil {
 			return err
 		}
-		if _, err := p.plan.AddRestore(ctx, then, history.Restore{Prefix: name, To: name, OneKey: oneKey}); err != nil {
+		if err := p.plan.AddRestore(ctx, then, history.Restore{Prefix: name, OneKey: oneKey}); err != nil {
 			return err
 		}
 		if p.plan.Counts == (history.Counts{}) {

@@ -1,6 +1,7 @@
 package keyfile
 
 import (
+	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
@@ -18,7 +19,12 @@ import (
 
 func read(t *testing.T, text string) map[string]string {
 	t.Helper()
-	file, err := Read(strings.NewReader(text), "")
+	return readWith(t, text, Options{})
+}
+
+func readWith(t *testing.T, text string, options Options) map[string]string {
+	t.Helper()
+	file, err := Read(strings.NewReader(text), options)
 	require.NoError(t, err, text)
 	contents, previous := map[string]string{}, ""
 	for kv := range file.Keys() {
@@ -34,7 +40,7 @@ func write(t *testing.T, contents map[string]string, asJSON bool) string {
 	var text strings.Builder
 	w := NewWriter(&text, asJSON)
 	for _, key := range slices.Sorted(maps.Keys(contents)) {
-		require.NoError(t, w.Add([]byte(key), []byte(contents[key])))
+		require.NoError(t, w.Add([]byte(key), []byte(contents[key]), false))
 	}
 	require.NoError(t, w.Finish())
 	return text.String()
@@ -45,6 +51,7 @@ func randomBytes(random *rand.Rand) string {
 	pieces := slices.Concat(
 		strings.Fields(`a b no null ~ 010 1.10 2026-01-31 --- ... << = : - ? # | > ' " \ { } [ ] , & * ! % @ é 😀`),
 		[]string{" ", " ", "\n", "\n", "\n", "\t", "\r", "\r\n", "\u0085", "\u00a0", "\u2028", "\u2029", "\ufeff"},
+		[]string{"\u202e", "\u200d", "\U000e0041"},
 		[]string{"\ue000", "\U0010ffff", "\ufffd", "\uffff", binaryMark, "header", "kvs", strings.Repeat("long ", 250)},
 	)
 	var b strings.Builder
@@ -68,6 +75,7 @@ func TestAnyBytesSurviveAFile(t *testing.T) {
 		delete(contents, "")
 		for _, asJSON := range []bool{false, true} {
 			text := write(t, contents, asJSON)
+			require.False(t, strings.ContainsFunc(text, isInvisible), text)
 			require.Equal(t, contents, read(t, text), text)
 			require.Equal(t, contents, read(t, "\ufeff"+strings.ReplaceAll(text, "\n", "\r\n")), text)
 		}
@@ -78,7 +86,7 @@ func TestAFileIsReadable(t *testing.T) {
 	contents := map[string]string{
 		"/binary": "\x00\xff", "/empty": "", "/json": `{"a": 1}`, "/lines": "one\n  two\n", "/no": "no",
 		"/port": "8080", "/text": "café au lait", "/\xff": "!!binary AA==",
-		"/😀": "🎉 one\n𠮷 \ue000 two\n",
+		"/😀": "🎉 one\n𠮷 two\n",
 	}
 	require.Equal(t, `# Start of export. Import refuses this file if its end is missing.
 /binary: !!binary AP8=
@@ -92,7 +100,7 @@ func TestAFileIsReadable(t *testing.T) {
 /text: café au lait
 /😀: |
   🎉 one
-  𠮷 `+"\ue000"+` two
+  𠮷 two
 !!binary L/8=: '!!binary AA=='
 # End of export.
 `, write(t, contents, false))
@@ -117,6 +125,8 @@ func TestTheFormsOfAFile(t *testing.T) {
 	require.NoError(t, err)
 	for _, text := range []string{
 		utf16,
+		"# comment\r\n%YAML 1.2\n---\na: 1\nb:\n",
+		"%YAML 1.1\n---\na: 1\nb:\n",
 		"# comment\n---\nb: '' # comment\n\na: !!str 1\n---\n",
 		"{a: !!binary 'M Q==', b: }",
 		`{"header":{"cluster_id":14841639068965178418,"revision":3},` +
@@ -139,8 +149,8 @@ func TestABadFileIsRefusedWithItsLine(t *testing.T) {
 		"\ufeff# comment\n---\n":               "the file is empty",
 		"/a: 1\n/b: 2\n'/a': 1":                `line 3: the key "/a" is repeated from line 1`,
 		"/a: 1\n!!binary L2E=: 1":              `line 2: the key "/a" is repeated from line 1`,
-		"/a: 1\n/b:\n  c: 2":                   "line 2: the value is nested",
-		"/a: 1\n/b: [1, 2]":                    "line 2: the value is nested",
+		"/a: 1\n/b:\n  c: 2":                   "line 2: the value is nested; pass --flatten",
+		"/a: 1\n/b: [1, 2]":                    "line 2: the value is a list",
 		"/a: 1\nb: 2":                          `line 2: the key "b" is outside the prefix "/"`,
 		"/a: 1\n'': 2":                         "line 2: the key is empty",
 		"/a: 1\n/b: c: d\n":                    "line 2: invalid YAML",
@@ -151,6 +161,10 @@ func TestABadFileIsRefusedWithItsLine(t *testing.T) {
 		"/a: 1\n/b: caf\xe9 au lait\n":         "line 2: invalid trailing UTF-8",
 		"/a: 1\n/b: !important\n":              "line 2: YAML would drop",
 		"/a: 1\n/b: &secret\n":                 "line 2: YAML would drop",
+		"/a: 1\n/b: ! test -f x\n":             "line 2: YAML would drop",
+		"/a: 1\n/b: &one two\n":                "line 2: YAML would drop",
+		"[\n" + `{"key":"/a","value":"true"}]`: `line 2: the entry has no "flags"`,
+		header + `"/a":"1"}`:                   "line 1: the value is nested",
 		"/a: 1\n/b: #fff\n/c: 3":               "line 2: the value is only a comment",
 		"/a: 1\n/b: !!binary '%'":              "line 2: illegal base64",
 		"/a: 1\n---\n/b: 2":                    "line 3: a second YAML document",
@@ -167,7 +181,7 @@ func TestABadFileIsRefusedWithItsLine(t *testing.T) {
 		"[\n" + `{"key":"L2E=","version":1}]`:  `line 2: "/0/version" is not as in`,
 		"[\n" + `{"key":"/a","value":"text!"}`: `line 2: "/0/value" is not as in`,
 	} {
-		_, err := Read(strings.NewReader(text), "/")
+		_, err := Read(strings.NewReader(text), Options{Prefix: "/"})
 		assert.ErrorContains(t, err, want, text)
 	}
 }
@@ -177,20 +191,20 @@ func TestAnIncompleteFileIsRefused(t *testing.T) {
 	for _, asJSON := range []bool{false, true} {
 		text := strings.TrimSpace(write(t, contents, asJSON))
 		for size := range len(text) {
-			_, err := Read(strings.NewReader(text[:size]), "")
+			_, err := Read(strings.NewReader(text[:size]), Options{})
 			require.Error(t, err, text[:size])
 		}
-		_, err := Read(iotest.OneByteReader(strings.NewReader(text)), "")
+		_, err := Read(iotest.OneByteReader(strings.NewReader(text)), Options{})
 		require.NoError(t, err)
 	}
 	whole, other := write(t, contents, false), write(t, map[string]string{"/d": "1", "/e": "2"}, false)
 	require.Len(t, read(t, whole+other+"/appended: 3\n"), 6)
 	cut, _, _ := strings.Cut(other, "/e")
 	for _, text := range []string{whole + cut, cut + whole} {
-		_, err := Read(strings.NewReader(text), "")
+		_, err := Read(strings.NewReader(text), Options{})
 		require.ErrorContains(t, err, "the file is incomplete")
 	}
-	_, err := Read(io.MultiReader(strings.NewReader("/a: 1\n"), iotest.ErrReader(io.ErrClosedPipe)), "")
+	_, err := Read(io.MultiReader(strings.NewReader("/a: 1\n"), iotest.ErrReader(io.ErrClosedPipe)), Options{})
 	require.ErrorIs(t, err, io.ErrClosedPipe)
 }
 
@@ -199,4 +213,80 @@ func TestAStreamEndsAtTheLimit(t *testing.T) {
 	require.NoError(t, err)
 	_, err = io.ReadAll(&input{reader: strings.NewReader("12"), size: BytesMax - 1})
 	require.ErrorIs(t, err, ErrTooLarge)
+	_, err = Buffer(rand.NewChaCha8([32]byte{})) // it has no end
+	require.ErrorIs(t, err, ErrTooLarge)
+}
+
+func TestANestedFileIsFlattened(t *testing.T) {
+	options := Options{Flatten: true, AddPrefix: "/app/"}
+	want := map[string]string{"/app/db/host": "h", "/app/db/pool/size": "1.10", "/app/header/on": "null"}
+	for _, text := range []string{
+		"db:\n  host: h # comment\n  pool: {size: 1.10}\nheader/: # comment\n  on: null\nnone: {}\n",
+		`{"db": {"host": "h", "pool": {"size": 1.10}}, "header": {"on": null}, "none": {}}`,
+	} {
+		assert.Equal(t, want, readWith(t, text, options), text)
+	}
+	assert.Equal(t, map[string]string{"a/x": "1", "a/y": "2", "b/x": "1", "b/y": "3", "c/x": "1", "c/y": "3"},
+		readWith(t, "a: &a {x: 1, y: 2}\nb: &b {<<: *a, y: 3}\nc: {<<: [*b, *a]}", Options{Flatten: true}))
+
+	bomb := "l0: &l0 {}\n"
+	for i := range 40 {
+		bomb += fmt.Sprintf("l%d: &l%[1]d {a: *l%d, b: *l%[2]d}\n", i+1, i)
+	}
+	for text, want := range map[string]string{
+		"a:\n  b: [1]":                     "line 2: the value is a list",
+		"{\"a\": {\n\"b\": [1]}}":          "line 2: the value is a list",
+		`[{"key": "a", "flags": 0}]`:       "line 1: the file is a list",
+		"a:\n  b: 1\na/b: 2":               `line 3: the key "/app/a/b" is repeated from line 2`,
+		"{\"a\": {\"b\": 1},\n\"a/b\": 2}": `line 2: the key "/app/a/b" is repeated from line 1`,
+		"a: !include\n  b: 1":              "line 1: the mapping has the tag",
+		"a: &a\n  b: *a":                   "line 2: ",
+		strings.Repeat(`{"a":`, 200):       "levels deep",
+		"/staging/a: 1\n/staging/b: 2":     `line 1: the key would become "/app//staging/a"`,
+		bomb:                               "alias",
+	} {
+		_, err := Read(strings.NewReader(text), options)
+		assert.ErrorContains(t, err, want, text)
+	}
+	_, err := Read(strings.NewReader("db: 1"), Options{AddPrefix: "/app"})
+	assert.ErrorContains(t, err, `line 1: the key would become "/appdb"`)
+}
+
+func TestAFileThatMayLackKeysDeletesNothing(t *testing.T) {
+	const filtered = `{"header":{"revision":3},"kvs":[{"key":"YQ==","value":"MQ=="}],"count":2}`
+	assert.Equal(t, map[string]string{"a": "1"}, read(t, filtered))
+	for text, want := range map[string]string{
+		filtered: "etcdctl has left out keys", `{"header":{"revision":3}}`: "has no keys", "[]": "has no keys",
+	} {
+		_, err := Read(strings.NewReader(text), Options{Complete: true})
+		require.ErrorContains(t, err, want, text)
+	}
+	for _, text := range []string{"a: {}", `{"a": {}}`} {
+		_, err := Read(strings.NewReader(text), Options{Complete: true, Flatten: true})
+		require.ErrorIs(t, err, errNoKeys, text)
+	}
+	assert.Empty(t, readWith(t, "{}", Options{Complete: true}))
+}
+
+func TestAFileRemembersWhichKeysWereLocks(t *testing.T) {
+	texts := []string{`[{"key": "a", "flags": 3304740253564472344, "value": ""},
+		{"key": "b", "flags": 1, "value": ""}, {"key": "c", "flags": 16210313421097356768, "value": ""}]`}
+	for _, asJSON := range []bool{false, true} {
+		var text strings.Builder
+		w := NewWriter(&text, asJSON)
+		for _, key := range []string{"a", "b", "c"} {
+			require.NoError(t, w.Add([]byte(key), []byte("two\n"+leaseMark+"\n"), key != "b"))
+		}
+		require.NoError(t, w.Finish())
+		texts = append(texts, text.String())
+	}
+	for _, text := range texts {
+		file, err := Read(strings.NewReader(text), Options{AddPrefix: "/"})
+		require.NoError(t, err, text)
+		leased := map[string]bool{}
+		for kv := range file.Keys() {
+			leased[string(kv.GetKey())] = kv.GetLease() != 0
+		}
+		assert.Equal(t, map[string]bool{"/a": true, "/b": false, "/c": true}, leased, text)
+	}
 }

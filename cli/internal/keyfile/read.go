@@ -1,25 +1,27 @@
 // Package keyfile reads and writes the files of `holdfast export` and `holdfast import`.
 //
-// A file is one flat mapping from keys to values, in YAML or JSON. [Read] returns exactly the bytes that a
-// [Writer] was given. It also reads the output of `etcdctl get -w json` and of `consul kv export`.
+// A file is one mapping from keys to values, in YAML or JSON. [Read] returns exactly the bytes that a
+// [Writer] was given. It also reads the output of `etcdctl get -w json` and of `consul kv export`. It refuses a
+// file whose meaning it would have to guess.
 package keyfile
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"iter"
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // BytesMax is the size of the largest file that Read accepts. It keeps all keys and values in memory.
@@ -30,6 +32,10 @@ var ErrTooLarge = fmt.Errorf("the file is larger than the limit of %d MiB; divid
 
 // errNoContent keeps the file that a failed redirection leaves from deleting a prefix.
 var errNoContent = errors.New("the file is empty; a file that has no keys on purpose must contain {}")
+
+// errNoKeys keeps the output of another tool for a mistyped prefix from deleting a prefix.
+var errNoKeys = errors.New("the file has no keys, so --delete-extra would delete all; " +
+	"a file that has no keys on purpose must contain only {}")
 
 var errIncomplete = fmt.Errorf("the file is incomplete: an export starts in it, but its line %q is missing", endMark)
 
@@ -43,9 +49,22 @@ type File struct {
 
 type entry struct {
 	key, value string
-	// lease is 0 except in etcdctl's output.
+	// lease is not 0 for a key that had a lease or was a lock.
 	lease int64
 	line  int
+}
+
+// unknownLease is the lease of a key whose file says only that it had one.
+const unknownLease = -1
+
+// Options are the settings of [Read].
+type Options struct {
+	// AddPrefix is put before each key, which must then start with Prefix.
+	Prefix, AddPrefix string
+	// Flatten accepts nested mappings, and joins the path to each value with slashes.
+	Flatten bool
+	// Complete refuses the output of another tool that may lack keys, for a caller that deletes what the file lacks.
+	Complete bool
 }
 
 // Keys returns the keys in ascending order, with their values and leases. It returns no error.
@@ -62,17 +81,19 @@ func (f *File) Keys() iter.Seq2[*mvccpb.KeyValue, error] {
 // jsonStart distinguishes JSON from YAML, whose flow style also starts with a bracket.
 var jsonStart = regexp.MustCompile(`^\s*(\{\s*"|\[\s*[{\]])`)
 
-// Read reads a whole file, whose keys must all start with prefix. An error in its contents names the line.
-func Read(r io.Reader, prefix string) (*File, error) {
+// Read reads a whole file. An error in its contents names the line.
+func Read(r io.Reader, options Options) (*File, error) {
 	in := &input{reader: transform.NewReader(r, unicode.BOMOverride(transform.Nop))}
 	const bufferBytes = 64 << 10
 	buffered := bufio.NewReaderSize(in, bufferBytes)
 	start, _ := buffered.Peek(bufferBytes) // in keeps the error
-	parse := parseYAML
+	c := &contents{Options: options}
+	var err error
 	if jsonStart.Match(start) {
-		parse = parseJSON
+		err = parseJSON(c, buffered, in.lineAt)
+	} else {
+		err = parseYAML(c, asVersion11(buffered, start), in.lineAt)
 	}
-	entries, err := parse(buffered, in.lineAt)
 	if err := cmp.Or(in.err, err); err != nil {
 		return nil, err
 	}
@@ -80,12 +101,21 @@ func Read(r io.Reader, prefix string) (*File, error) {
 	if in.openExports > 0 {
 		return nil, errIncomplete
 	}
-	for _, e := range entries {
+	entries := c.entries
+	if err := checkJoint(options.AddPrefix, entries); err != nil {
+		return nil, err
+	}
+	for i := range entries {
+		e := &entries[i]
+		e.key = options.AddPrefix + e.key
+		if _, marked := slices.BinarySearch(in.leaseMarks, e.line-1); marked {
+			e.lease = unknownLease
+		}
 		switch {
 		case e.key == "":
 			return nil, lineError(e.line, "the key is empty")
-		case !strings.HasPrefix(e.key, prefix):
-			return nil, lineError(e.line, "the key %q is outside the prefix %q", e.key, prefix)
+		case !strings.HasPrefix(e.key, options.Prefix):
+			return nil, lineError(e.line, "the key %q is outside the prefix %q", e.key, options.Prefix)
 		}
 	}
 	slices.SortFunc(entries, func(a, b entry) int {
@@ -99,57 +129,24 @@ func Read(r io.Reader, prefix string) (*File, error) {
 	return &File{Checksum: in.checksum, entries: entries}, nil
 }
 
+// checkJoint returns an error if a prefix and the keys have no separator between them, or all have two.
+func checkJoint(prefix string, entries []entry) error {
+	last, _ := utf8.DecodeLastRuneInString(prefix)
+	doubled := last == '/' && len(entries) > 0
+	for _, e := range entries {
+		first, _ := utf8.DecodeRuneInString(e.key)
+		if history.InWord(last) && history.InWord(first) {
+			return lineError(e.line, "the key would become %q; end --add-prefix with a slash", prefix+e.key)
+		}
+		doubled = doubled && first == '/'
+	}
+	if doubled {
+		return lineError(entries[0].line, "the key would become %q, with two slashes; "+
+			"export with --strip-prefix, or remove the slash at the end of --add-prefix", prefix+entries[0].key)
+	}
+	return nil
+}
+
 func lineError(line int, format string, args ...any) error {
 	return fmt.Errorf("line %d: %s", line, fmt.Sprintf(format, args...))
-}
-
-// input limits the size of the text that passes through it, and records its checksum and its lines.
-type input struct {
-	reader   io.Reader
-	size     int32
-	checksum uint32
-	// newlines has the offset of each line feed.
-	newlines []int32
-	// lineStart has the first bytes of the current line.
-	lineStart []byte
-	// openExports is the number of lines with startMark, less those with endMark. A user may have joined files.
-	openExports int
-	// err is the error of a read, which a parser would report as a fault of the file's syntax.
-	err error
-}
-
-func (in *input) Read(p []byte) (int, error) {
-	n, err := in.reader.Read(p)
-	for part := range bytes.Lines(p[:n]) {
-		in.size += int32(len(part))
-		in.lineStart = append(in.lineStart, part[:min(len(part), len(startMark)-len(in.lineStart))]...)
-		if part[len(part)-1] == '\n' {
-			in.newlines = append(in.newlines, in.size-1)
-			in.endLine()
-		}
-	}
-	in.checksum = crc32.Update(in.checksum, crc32.IEEETable, p[:n])
-	if in.size > BytesMax {
-		err = ErrTooLarge
-	}
-	if err != nil && !errors.Is(err, io.EOF) {
-		in.err = err
-	}
-	return n, err
-}
-
-func (in *input) endLine() {
-	switch {
-	case bytes.HasPrefix(in.lineStart, []byte(startMark)):
-		in.openExports++
-	case bytes.HasPrefix(in.lineStart, []byte(endMark)):
-		in.openExports--
-	}
-	in.lineStart = in.lineStart[:0]
-}
-
-// lineAt returns the number of the line that has the byte at an offset.
-func (in *input) lineAt(offset int64) int {
-	before, _ := slices.BinarySearch(in.newlines, int32(offset))
-	return before + 1
 }

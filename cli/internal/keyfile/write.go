@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"fmt"
 	"io"
 	"unicode"
 	"unicode/utf8"
@@ -16,6 +17,15 @@ const (
 	endMark   = "# End of export."
 )
 
+// A key that had a lease follows the comment leaseMark in YAML, and is in the list leasedMember in JSON. An import
+// would otherwise create it without a lease, so that a lock would never be released.
+const (
+	leaseMark    = "# The next key has a lease."
+	leasedMember = "!!leased"
+)
+
+const markBytesMax = max(len(startMark), len(endMark), len(leaseMark))
+
 // Writer writes a file one entry at a time. Read refuses the file until Finish has completed it.
 type Writer struct {
 	// Keys and Bytes count what has been added.
@@ -23,6 +33,8 @@ type Writer struct {
 
 	out    *bufio.Writer
 	asJSON bool
+	// leased has the items of leasedMember.
+	leased [][]byte
 }
 
 // NewWriter returns a Writer of YAML or of JSON.
@@ -32,8 +44,8 @@ func NewWriter(w io.Writer, asJSON bool) *Writer {
 }
 
 // Add writes an entry. The caller passes the keys in ascending order.
-func (w *Writer) Add(key, value []byte) error {
-	text, err := w.encode(w.out.AvailableBuffer(), key, value)
+func (w *Writer) Add(key, value []byte, leased bool) error {
+	text, err := w.encode(w.out.AvailableBuffer(), key, value, leased)
 	if err != nil {
 		return err
 	}
@@ -43,10 +55,13 @@ func (w *Writer) Add(key, value []byte) error {
 	return err
 }
 
-func (w *Writer) encode(out, key, value []byte) ([]byte, error) {
+func (w *Writer) encode(out, key, value []byte, leased bool) ([]byte, error) {
 	if !w.asJSON {
 		if w.Keys == 0 {
 			out = append(out, startMark+" Import refuses this file if its end is missing.\n"...)
+		}
+		if leased {
+			out = append(out, leaseMark+" Import does not create it.\n"...)
 		}
 		return appendYAML(out, key, value)
 	}
@@ -54,7 +69,12 @@ func (w *Writer) encode(out, key, value []byte) ([]byte, error) {
 	if w.Keys == 0 {
 		before = "{\n  "
 	}
-	out, keyErr := appendJSON(append(out, before...), key)
+	out = append(out, before...)
+	keyStart := len(out)
+	out, keyErr := appendJSON(out, key)
+	if leased {
+		w.leased = append(w.leased, bytes.Clone(out[keyStart:]))
+	}
 	out, valueErr := appendJSON(append(out, ": "...), value)
 	return out, cmp.Or(keyErr, valueErr)
 }
@@ -64,6 +84,8 @@ func (w *Writer) Finish() error {
 	switch {
 	case w.Keys == 0:
 		return w.end("{}\n")
+	case len(w.leased) > 0:
+		return w.end(fmt.Sprintf(",\n  %q: [%s]\n}\n", leasedMember, bytes.Join(w.leased, []byte(", "))))
 	case w.asJSON:
 		return w.end("\n}\n")
 	}

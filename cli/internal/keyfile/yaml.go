@@ -1,6 +1,7 @@
 package keyfile
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/base64"
@@ -9,18 +10,32 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
 )
 
 const binaryTag = "!!binary"
 
-// parseYAML returns the entries in the order of the file.
-func parseYAML(r io.Reader, lineAt func(int64) int) ([]entry, error) {
+// version12 matches the start of a file up to the last digit of the directive %YAML 1.2.
+var version12 = regexp.MustCompile(`^(?:(?:[ \t]*(?:#.*)?|%TAG.*)\r?\n)*%YAML[ \t]+1\.2\b`)
+
+// asVersion11 returns the text of r, which begins with start, with %YAML 1.1 in place of %YAML 1.2. The library
+// refuses the latter. The versions differ in the types of values, which an import ignores.
+func asVersion11(r *bufio.Reader, start []byte) io.Reader {
+	directive := bytes.Clone(version12.Find(start))
+	if directive == nil {
+		return r
+	}
+	directive[len(directive)-1] = '1'
+	_, _ = r.Discard(len(directive)) // those bytes are in the buffer
+	return io.MultiReader(bytes.NewReader(directive), r)
+}
+
+// parseYAML adds the entries of a file to c.
+func parseYAML(c *contents, r io.Reader, lineAt func(int64) int) error {
 	loader, err := yaml.NewLoader(r)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var root *yaml.Node
 	for {
@@ -29,35 +44,143 @@ func parseYAML(r io.Reader, lineAt func(int64) int) ([]entry, error) {
 		if errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
-			return nil, syntaxError(err, lineAt)
+			return syntaxError(err, lineAt)
 		}
 		switch content := document.Content[0]; {
 		case isBlank(content):
 		case root != nil:
-			return nil, lineError(content.Line, "a second YAML document begins; a file must be one mapping")
+			return lineError(content.Line, "a second YAML document begins; a file must be one mapping")
 		case content.Kind != yaml.MappingNode:
-			return nil, lineError(content.Line, `expected a mapping, with a line "KEY: VALUE" for each key`)
+			return lineError(content.Line, `expected a mapping, with a line "KEY: VALUE" for each key`)
 		default:
 			root = content
 		}
 	}
 	if root == nil {
-		return nil, errNoContent
+		return errNoContent
 	}
-	var entries []entry
-	for pair := range slices.Chunk(root.Content, 2) {
-		key, value := pair[0], pair[1]
-		if isBlank(value) && key.LineComment+value.LineComment != "" {
-			return nil, lineError(key.Line, `the value is only a comment; quote it, or write "" for an empty value`)
+	w := &yamlWalker{contents: c, aliased: map[*yaml.Node]bool{}}
+	w.findAliases(root)
+	if err := w.mapping(root, "", 0); err != nil {
+		return err
+	}
+	if c.Complete && len(root.Content) > 0 && len(c.entries) == 0 {
+		return errNoKeys
+	}
+	return nil
+}
+
+// yamlWalker turns the nodes of a document into entries.
+type yamlWalker struct {
+	*contents
+
+	// aliased has the nodes to which an alias refers.
+	aliased map[*yaml.Node]bool
+	// spareMembers is how many more members may be visited. A few aliases can stand for billions of them.
+	spareMembers int
+}
+
+func (w *yamlWalker) findAliases(root *yaml.Node) {
+	const aliasedMembersMax = 1 << 20
+	w.spareMembers = aliasedMembersMax
+	var visit func(*yaml.Node)
+	visit = func(n *yaml.Node) {
+		w.spareMembers++
+		if n.Alias != nil {
+			w.aliased[n.Alias] = true
 		}
-		keyBytes, keyErr := scalar(key, key.Line)
-		valueBytes, valueErr := scalar(value, key.Line)
-		if err := cmp.Or(keyErr, valueErr); err != nil {
+		for _, child := range n.Content {
+			visit(child)
+		}
+	}
+	visit(root)
+}
+
+// member is a name in a mapping, with its value.
+type member struct {
+	name  string
+	value *yaml.Node
+	line  int
+}
+
+// mapping adds the entries of a mapping that has a path, and is in so many others.
+func (w *yamlWalker) mapping(n *yaml.Node, path string, depth int) error {
+	members, err := w.members(n, depth)
+	if err != nil {
+		return err
+	}
+	for _, m := range members {
+		e := entry{key: join(path, m.name), line: m.line}
+		if m.value.Kind == yaml.ScalarNode {
+			if e.value, err = w.scalar(m.value, m.line); err == nil {
+				err = w.add(e)
+			}
+		} else if err = w.checkNested(m.value.Kind == yaml.SequenceNode, depth, m.line); err == nil {
+			err = w.mapping(m.value, e.key, depth+1)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// members returns the members of a mapping. With Flatten they include those that "<<" merges into it, unless it has
+// its own of the same name.
+func (w *yamlWalker) members(n *yaml.Node, depth int) (members []member, _ error) {
+	if n.Style&yaml.TaggedStyle != 0 && n.Tag != "!!map" {
+		return nil, lineError(n.Line, "the mapping has the tag %q, which an import cannot apply", n.Tag)
+	}
+	if w.spareMembers -= 1 + len(n.Content)/2; w.spareMembers < 0 {
+		return nil, lineError(n.Line, "the aliases of the file stand for too many keys")
+	}
+	var merged []*yaml.Node
+	for pair := range slices.Chunk(n.Content, 2) {
+		key, value := pair[0], cmp.Or(pair[1].Alias, pair[1])
+		isMerge := w.Flatten && key.Value == "<<" && key.Style == 0
+		switch {
+		case isBlank(value) && key.LineComment+value.LineComment != "":
+			return nil, lineError(key.Line, `the value is only a comment; quote it, or write "" for an empty value`)
+		case isMerge && value.Kind == yaml.SequenceNode:
+			merged = append(merged, value.Content...)
+		case isMerge && value.Kind == yaml.MappingNode:
+			merged = append(merged, value)
+		default:
+			name, err := w.scalar(cmp.Or(key.Alias, key), key.Line)
+			if err != nil {
+				return nil, err
+			}
+			members = append(members, member{name: name, value: value, line: key.Line})
+		}
+	}
+	return w.merge(members, merged, depth)
+}
+
+// merge appends the members of some mappings whose names are new. An earlier mapping takes precedence.
+func (w *yamlWalker) merge(members []member, mappings []*yaml.Node, depth int) ([]member, error) {
+	if len(mappings) == 0 {
+		return members, nil
+	}
+	owner := map[string]int{} // the index of the mapping that has supplied a name
+	for _, m := range members {
+		owner[m.name] = -1
+	}
+	for i, n := range mappings {
+		mapping := cmp.Or(n.Alias, n)
+		if err := w.checkNested(mapping.Kind != yaml.MappingNode, depth, n.Line); err != nil {
 			return nil, err
 		}
-		entries = append(entries, entry{key: keyBytes, value: valueBytes, line: key.Line})
+		inherited, err := w.members(mapping, depth+1)
+		if err != nil {
+			return nil, err
+		}
+		for _, m := range inherited {
+			if first, taken := owner[m.name]; !taken || first == i { // Read refuses a name that one mapping repeats
+				owner[m.name], members = i, append(members, m)
+			}
+		}
 	}
-	return entries, nil
+	return members, nil
 }
 
 func isBlank(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Value == "" && n.Style == 0 }
@@ -76,21 +199,19 @@ func syntaxError(err error, lineAt func(int64) int) error {
 }
 
 // scalar returns the characters of a key or value as they were typed, whichever type YAML would give them.
-func scalar(n *yaml.Node, line int) (string, error) {
-	n = cmp.Or(n.Alias, n)
+func (w *yamlWalker) scalar(n *yaml.Node, line int) (string, error) {
+	tagged := n.Tag == "!" || n.Style&yaml.TaggedStyle != 0 && n.Tag != "!!str"
+	// An anchor that nothing uses is more likely the first word of the text.
+	anchored := n.Anchor != "" && n.Style == 0 && (isBlank(n) || !w.aliased[n])
 	switch {
 	case n.Kind != yaml.ScalarNode:
-		return "", nestedError(line)
+		return "", lineError(line, "the key is a list or a mapping; put it in quotes")
 	case n.Tag == binaryTag:
 		return decodeBase64(strings.Join(strings.Fields(n.Value), ""), line)
-	case n.Style&yaml.TaggedStyle != 0 && n.Tag != "!!str", n.Anchor != "" && isBlank(n):
+	case tagged, anchored:
 		return "", lineError(line, "YAML would drop the word that starts with ! or &; put the value in quotes")
 	}
 	return n.Value, nil
-}
-
-func nestedError(line int) error {
-	return lineError(line, "the value is nested; write each full key by itself, or put the value in quotes")
 }
 
 func decodeBase64(text string, line int) (string, error) {
@@ -99,57 +220,4 @@ func decodeBase64(text string, line int) (string, error) {
 		return "", lineError(line, "%v", err)
 	}
 	return string(decoded), nil
-}
-
-// typed matches the start of the text that some YAML readers take for a number, a date, a Boolean or a directive.
-// The library quotes only what it would misread itself.
-var typed = regexp.MustCompile(`^(?i:[-+.]?\d|(y|n|yes|no|on|off|=|<<)$)`)
-
-// yamlNode returns a key or value in the most readable style that keeps its bytes.
-func yamlNode(data []byte) *yaml.Node {
-	if !isText(data) {
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: binaryTag, Value: base64.StdEncoding.EncodeToString(data)}
-	}
-	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: string(data)}
-	switch text := n.Value; {
-	case strings.ContainsAny(text, "\u2028\u2029"): // YAML 1.1 takes them for line breaks, and YAML 1.2 does not
-		n.Style = yaml.DoubleQuotedStyle
-	case !strings.Contains(text, "\n"):
-		if typed.MatchString(text) {
-			n.Style = yaml.DoubleQuotedStyle
-		}
-	case strings.TrimSpace(text) != strings.TrimSuffix(text, "\n"), text == "\n":
-		n.Style = yaml.DoubleQuotedStyle // a block would depend on blanks at its ends, which editors remove
-	default:
-		n.Style = yaml.LiteralStyle
-	}
-	return n
-}
-
-// standIn replaces each character beyond U+FFFF, such as an emoji, while the library writes an entry. YAML allows
-// those characters in every style, but the library escapes them, and then puts all lines of the value on one.
-const standIn = '\ue000'
-
-// appendYAML appends one entry of a block mapping.
-func appendYAML(out, key, value []byte) ([]byte, error) {
-	mapping := &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{yamlNode(key), yamlNode(value)}}
-	var replaced []rune
-	for _, n := range mapping.Content {
-		if strings.HasPrefix(n.Value, "\ufeff") {
-			continue // after a byte order mark, the library escapes every character, also standIn
-		}
-		n.Value = strings.Map(func(r rune) rune {
-			if r != standIn && r <= 0xffff {
-				return r
-			}
-			replaced = append(replaced, r)
-			return standIn
-		}, n.Value)
-	}
-	text, err := yaml.Dump(mapping, yaml.WithLineWidth(-1))
-	for _, r := range replaced {
-		before, after, _ := bytes.Cut(text, []byte(string(standIn)))
-		out, text = utf8.AppendRune(append(out, before...), r), after
-	}
-	return append(out, text...), err
 }

@@ -13,9 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
-	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/services/api"
 )
 
@@ -34,21 +32,22 @@ var ErrNotAtomic = errors.New("a move that deletes extra keys must move all keys
 
 // ApplyOptions are the settings of [Plan.Apply].
 type ApplyOptions struct {
-	// Skipped is called for each write that is not made, with the reason as its action.
+	// Skipped is called for each write that is not made, with the reason as its action. It is also called for each
+	// key that the plan would have deleted or moved, had a client not created it after the plan was made.
 	Skipped func(Step)
 	// Wrote, if set, is called after each transaction with the outcome so far.
 	Wrote func(Outcome)
-	// PutLargestAlone sends a value that fits into a request, but not into a transaction, as a plain put.
-	// That put overwrites a concurrent change.
-	PutLargestAlone bool
 }
 
 // Outcome is what [Plan.Apply] has done.
 type Outcome struct {
 	// Counts has the writes that are known to be made, and those that were skipped. It counts
-	// a key as Unchanged if another client, such as a second undo, has made the same write.
+	// a key as Unchanged if another client, such as a second undo, has made the same write, and as
+	// Kept if another client has created it during an import with OnlyMissing.
 	Counts Counts
-	// First and Last are the revisions of the first and last acknowledged transaction, or 0.
+	// Revisions are those of the acknowledged transactions, in ascending order.
+	Revisions []int64
+	// First and Last are the ends of Revisions, or 0.
 	First, Last int64
 	// Granted is the number of ended leases that were granted again, and Estimated the number of those
 	// whose TTL was unknown and is now EstimatedTTL.
@@ -58,7 +57,9 @@ type Outcome struct {
 }
 
 // Handled returns the number of planned writes that were made, skipped or found to be unnecessary.
-func (o Outcome) Handled() int64 { return o.Counts.Writes() + o.Counts.Skips() + o.Counts[Unchanged] }
+func (o Outcome) Handled() int64 {
+	return o.Counts.Writes() + o.Counts.Skips() + o.Counts[Unchanged] + o.Counts[Kept]
+}
 
 // Grouped reports whether the cluster lists the revisions of an outcome as one change. It is false
 // after an error.
@@ -78,14 +79,11 @@ func (p *Plan) Apply(ctx context.Context, options ApplyOptions) (Outcome, error)
 	if p.compared == 0 {
 		return Outcome{}, fmt.Errorf("%w the revision and the prefix", ErrNoMatch)
 	}
-	w := &writer{cluster: p.cluster, options: options, opsMax: txnOpsMax, task: silent{}, planned: p.Counts.Writes()}
-	w.transfer = p.transfer
-	if w.transfer.atomic() && p.writeBytes > wholeBytesMax {
+	if p.transfer.atomic() && p.writeBytes > wholeBytesMax {
 		return Outcome{}, ErrNotAtomic
 	}
-	if p.label.GetReverts() != 0 || p.label.GetReturnsTo() != 0 || p.transfer != nil {
-		w.label = p.label
-		w.label.Progress.SkippedLeased = p.Counts[SkipLeased] > 0
+	w := &writer{
+		plan: p, cluster: p.cluster, options: options, opsMax: txnOpsMax, task: silent{}, skipped: map[string]bool{},
 	}
 	bytesMax := txnBytesMax
 	if p.writeBytes <= wholeBytesMax {
@@ -98,7 +96,7 @@ func (p *Plan) Apply(ctx context.Context, options ApplyOptions) (Outcome, error)
 	defer w.task.End()
 	var batch []Step
 	size := 0
-	for step, err := range p.Steps() {
+	for step, err := range p.stored() {
 		if err != nil {
 			return w.outcome, err
 		} else if !step.Action.Writes() {
@@ -112,24 +110,25 @@ func (p *Plan) Apply(ctx context.Context, options ApplyOptions) (Outcome, error)
 			batch, size = batch[:0], 0
 		}
 		batch, size = append(batch, step), size+step.bytes()
-		left--
+		left -= int64(len(p.listed(step)))
 	}
 	err := w.write(ctx, batch)
+	if err == nil {
+		err = w.reportLateKeys(ctx)
+	}
 	return w.outcome, err
 }
 
 type writer struct {
+	plan    *Plan
 	cluster *Cluster
 	options ApplyOptions
 	task    Task
 	outcome Outcome
-	// planned is the number of writes in the plan.
-	planned int64
+	// skipped has the keys of the writes that were not made.
+	skipped map[string]bool
 	// opsMax is the most writes that the cluster may accept in a transaction.
 	opsMax int
-	// label is nil unless the plan is an undo or a transfer.
-	label    *historyv1.UndoLabel
-	transfer *Transfer
 	// checked is set while the cluster is known to be the one that the plan has read.
 	checked bool
 }
@@ -137,21 +136,18 @@ type writer struct {
 // send makes one transaction. It reports whether it was sent more than once, in which case an earlier
 // attempt may have taken effect.
 func (w *writer) send(ctx context.Context, batch []Step) (_ *pb.TxnResponse, repeated bool, _ error) {
-	txn, more := transaction(batch), w.outcome.Handled()+int64(len(batch)) < w.planned
-	if w.transfer != nil && w.outcome.Last == 0 && !more {
-		slices.Reverse(txn.GetSuccess()) // this is the whole change, so it must not resemble an undo
+	handled := w.outcome.Handled()
+	for _, step := range batch {
+		handled += int64(len(w.plan.listed(step)))
 	}
-	if w.label != nil {
-		w.label.Progress.More = more
-		if !w.cluster.holdfast { // the endpoint may be etcd's grpc-proxy in front of Holdfast
-			txn.Failure = []*pb.RequestOp{api.UndoLabelOp(batch[0].Key, w.label)}
-		}
-	}
-	label, err := proto.Marshal(&historyv1.TxnLabel{Undo: w.label})
+	more := handled < w.plan.Counts.Writes()
+	txn, err := w.plan.request(batch, more)
 	if err != nil {
 		return nil, false, err
 	}
-	txn.ProtoReflect().SetUnknown(label)
+	if w.plan.transfer != nil && w.outcome.Last == 0 && !more {
+		slices.Reverse(txn.GetSuccess()) // this is the whole change, so it must not resemble an undo
+	}
 	attempts := 0
 	attempt := func(ctx context.Context, txn *pb.TxnRequest, _ ...grpc.CallOption) (*pb.TxnResponse, error) {
 		if !w.checked {
@@ -165,8 +161,8 @@ func (w *writer) send(ctx context.Context, batch []Step) (_ *pb.TxnResponse, rep
 		return response, err
 	}
 	response, err := w.cluster.call(ctx, "write keys", attempt, txn)
-	if response.GetSucceeded() && w.label != nil {
-		w.label.EarlierParts++
+	if response.GetSucceeded() {
+		w.plan.label.EarlierParts++
 	}
 	return response, attempts > 1, err
 }
@@ -188,10 +184,10 @@ func (w *writer) write(ctx context.Context, batch []Step) error {
 			return nil
 		case err == nil:
 			batch, err = w.dropChanged(ctx, batch, repeated)
-			if err == nil && len(batch) > 0 && w.transfer.atomic() {
+			if err == nil && len(batch) > 0 && w.plan.transfer.atomic() {
 				return ErrNotAtomic
 			}
-		case exceedsLimit(err) && w.transfer.atomic():
+		case exceedsLimit(err) && w.plan.transfer.atomic():
 			return ErrNotAtomic
 		case errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) && grants < grantsMax:
 			err, grants = w.grant(ctx, batch), grants+1
@@ -200,7 +196,8 @@ func (w *writer) write(ctx context.Context, batch []Step) error {
 		case tooLarge && len(batch) > 1:
 			return w.writeInParts(ctx, batch, (len(batch)+1)/2)
 		case tooLarge:
-			return w.writeLargest(ctx, batch[0])
+			w.skip(batch[0], SkipTooLarge)
+			return nil
 		case exceedsLimit(err) && len(batch) > 1:
 			err, w.opsMax = nil, len(batch)/2
 		}
@@ -223,32 +220,6 @@ func (w *writer) writeInParts(ctx context.Context, batch []Step, size int) error
 	return nil
 }
 
-// transaction returns a request that makes all of the writes if none of their keys has changed. That also makes
-// it safe to repeat. The keys are in descending order; see [Part.ResemblesUndo].
-func transaction(batch []Step) *pb.TxnRequest {
-	txn := &pb.TxnRequest{}
-	writes := slices.Clone(batch)
-	for _, step := range batch {
-		if step.From != nil {
-			writes = append(writes, Step{Action: Delete, Key: step.From, ModRevision: step.FromRevision})
-		}
-	}
-	slices.SortFunc(writes, func(a, b Step) int { return bytes.Compare(b.Key, a.Key) })
-	for _, step := range writes {
-		txn.Compare = append(txn.Compare, &pb.Compare{
-			Key: step.Key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL, TargetUnion: &pb.Compare_ModRevision{ModRevision: step.ModRevision},
-		})
-		op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: step.put()}}
-		if step.Action == Delete {
-			op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: step.Key}}
-		}
-		txn.Success = append(txn.Success, op)
-	}
-	return txn
-}
-
-func (s Step) put() *pb.PutRequest { return &pb.PutRequest{Key: s.Key, Value: s.Value, Lease: s.Lease} }
-
 // holds reports whether a key is in the state that the step would give it.
 func (s Step) holds(now *mvccpb.KeyValue) bool {
 	return (now == nil) == (s.Action == Delete) && bytes.Equal(now.GetValue(), s.Value) && now.GetLease() == s.Lease
@@ -257,33 +228,33 @@ func (s Step) holds(now *mvccpb.KeyValue) bool {
 // dropChanged returns the steps whose keys have not changed since the plan was made. repeated is the
 // result of send.
 func (w *writer) dropChanged(ctx context.Context, batch []Step, repeated bool) (rest []Step, _ error) {
-	keys := make([][]byte, len(batch))
-	for i, step := range batch {
-		keys[i] = step.Key
-		if step.From != nil {
-			keys = append(keys, step.From)
+	var keys [][]byte
+	for _, step := range batch {
+		for _, half := range step.halves() {
+			keys = append(keys, half.Key)
 		}
 	}
 	now, err := w.cluster.Get(ctx, keys, 0)
 	if err != nil {
 		return nil, err
 	}
-	sources := now[len(batch):]
-	for i, step := range batch {
-		var source *mvccpb.KeyValue
-		if step.From != nil {
-			source, sources = sources[0], sources[1:]
+	for _, step := range batch {
+		untouched, done, revision := true, true, int64(0)
+		for _, half := range step.halves() {
+			untouched = untouched && now[0].GetModRevision() == half.ModRevision
+			done = done && half.holds(now[0])
+			revision = max(revision, now[0].GetModRevision())
+			now = now[1:]
 		}
 		switch {
-		case now[i].GetModRevision() == step.ModRevision && source.GetModRevision() == step.FromRevision:
+		case untouched:
 			rest = append(rest, step)
-		case source != nil:
-			w.skip(step, SkipConcurrent)
-		case step.holds(now[i]) && repeated: // usually by an attempt whose response was lost
-			w.wrote(now[i].GetModRevision(), step)
-		case step.holds(now[i]):
-			w.outcome.Counts[Unchanged]++
-			w.task.Add(1)
+		case done && repeated: // usually by an attempt whose response was lost
+			w.wrote(revision, step)
+		case done:
+			w.omit(step, Unchanged)
+		case w.plan.transfer != nil && w.plan.transfer.OnlyMissing:
+			w.omit(step, Kept)
 		default:
 			w.skip(step, SkipConcurrent)
 		}
@@ -291,33 +262,10 @@ func (w *writer) dropChanged(ctx context.Context, batch []Step, repeated bool) (
 	return rest, nil
 }
 
-// writeLargest handles a write that is too large for a transaction of its own.
-func (w *writer) writeLargest(ctx context.Context, step Step) error {
-	if !w.options.PutLargestAlone || step.Action == Delete {
-		w.skip(step, SkipTooLarge)
-		return nil
-	}
-	rest, err := w.dropChanged(ctx, []Step{step}, false)
-	if err != nil || len(rest) == 0 {
-		return err
-	}
-	if err := w.grant(ctx, rest); err != nil {
-		return err
-	}
-	response, err := w.cluster.call(ctx, "write keys", pb.NewKVClient(w.cluster.Conn).Put, step.put())
-	if exceedsLimit(err) {
-		w.skip(step, SkipTooLarge)
-		return nil
-	} else if err == nil {
-		w.wrote(response.GetHeader().GetRevision(), step)
-	}
-	return err
-}
-
 // grant grants those leases of a batch that have ended, with their old IDs.
 func (w *writer) grant(ctx context.Context, batch []Step) error {
 	done := map[int64]bool{0: true}
-	for _, step := range batch {
+	for _, step := range allHalves(batch) {
 		if done[step.Lease] {
 			continue
 		}
@@ -338,21 +286,36 @@ func (w *writer) grant(ctx context.Context, batch []Step) error {
 
 // wrote records writes that were made at a revision, which is 0 if it is unknown.
 func (w *writer) wrote(revision int64, steps ...Step) {
-	if revision > w.outcome.Last {
-		w.outcome.lastKey = string(steps[0].Key)
+	o := &w.outcome
+	if revision > o.Last {
+		o.lastKey = string(steps[0].Key)
 	}
-	if revision != 0 {
-		w.outcome.First, w.outcome.Last = min(cmp.Or(w.outcome.First, revision), revision), max(w.outcome.Last, revision)
+	if i, known := slices.BinarySearch(o.Revisions, revision); revision != 0 && !known {
+		o.Revisions = slices.Insert(o.Revisions, i, revision)
+		o.First, o.Last = o.Revisions[0], o.Revisions[len(o.Revisions)-1]
 	}
 	for _, step := range steps {
-		w.outcome.Counts[step.Action]++
+		for _, listed := range w.plan.listed(step) {
+			o.Counts[listed.Action]++
+			w.task.Add(1)
+		}
 	}
-	w.task.Add(int64(len(steps)))
 }
 
+// omit records a write that has turned out to be unnecessary.
+func (w *writer) omit(step Step, reason Action) {
+	keys := int64(len(w.plan.listed(step)))
+	w.outcome.Counts[reason] += keys
+	w.task.Add(keys)
+}
+
+// skip records and reports a write that cannot be made.
 func (w *writer) skip(step Step, reason Action) {
-	step.Action = reason
-	w.outcome.Counts[reason]++
-	w.options.Skipped(step)
-	w.task.Add(1)
+	w.omit(step, reason)
+	for _, half := range step.halves() {
+		w.skipped[string(half.Key)] = true
+	}
+	for _, listed := range w.plan.listed(step.skipped(reason)) {
+		w.options.Skipped(listed)
+	}
 }

@@ -94,13 +94,13 @@ func TestWhichKeysWithALeaseAreWritten(t *testing.T) {
 	}
 	for d, want := range map[Difference][3]Action{
 		{Then: key("plain", 0)}:                           {Recreate, Recreate, Recreate},
-		{Then: key("service", 0xa)}:                       {SkipLeased, Recreate, Recreate},
-		{Then: key("lock/a", 0xa)}:                        {SkipLeased, SkipLeased, Recreate},
-		{Now: key("held", 0xa)}:                           {SkipLeased, SkipLeased, Delete},
-		{Then: key("taken", 0), Now: key("taken", 0xa)}:   {SkipLeased, SkipLeased, Revert},
-		{Then: key("moved", 0xa), Now: key("moved", 0xb)}: {SkipLease, SkipLease, SkipLease},
+		{Then: key("service", 0xa)}:                       {SkipLeased, Excluded, Recreate},
+		{Then: key("lock/a", 0xa)}:                        {SkipLeased, Excluded, Recreate},
+		{Now: key("held", 0xa)}:                           {SkipLeased, Excluded, Delete},
+		{Then: key("taken", 0), Now: key("taken", 0xa)}:   {SkipLeased, Excluded, Revert},
+		{Then: key("moved", 0xa), Now: key("moved", 0xb)}: {SkipLease, Excluded, SkipLease},
 	} {
-		got := [3]Action{SkipLeases.Decide(d), RestoreLeases.Decide(d), IncludeLeases.Decide(d)}
+		got := [3]Action{SkipLeases.Decide(d), ExcludeLeases.Decide(d), IncludeLeases.Decide(d)}
 		require.Equal(t, want, got, "%s", d.Key())
 	}
 }

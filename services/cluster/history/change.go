@@ -28,6 +28,8 @@ type Change struct {
 	UndoKnown bool
 	// resumed is set if the change consists of several runs of a transfer, which may have written a key twice.
 	resumed bool
+	// listed has the revisions if the change is the sum of those that the user has listed; see [Cluster.FindListed].
+	listed []int64
 }
 
 // IsUndo reports whether a label, which may be nil, is that of an undo. That of a [Transfer] names no revision.
@@ -38,11 +40,30 @@ func (c Change) Revisions() []int64 {
 	if revisions := c.Undo.GetRevisions(); len(revisions) > 0 {
 		return revisions
 	}
+	if c.listed != nil {
+		return c.listed
+	}
 	return []int64{c.Revision}
 }
 
 // Keys returns the number of keys that changed.
 func (c Change) Keys() int64 { return c.Created + c.Updated + c.Deleted }
+
+// addCounts adds the numbers of keys and bytes of another change, and shortens the common prefix to include its keys.
+func (c *Change) addCounts(other Change) {
+	c.Created += other.Created
+	c.Updated += other.Updated
+	c.Deleted += other.Deleted
+	c.ValueBytes += other.ValueBytes
+	c.Key = c.Key[:commonPrefixBytes(c.Key, other.Key)]
+}
+
+func commonPrefixBytes(a, b []byte) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
 
 // Stamp says when a revision was written. Each of its times is zero if it is unknown.
 type Stamp struct {
@@ -68,9 +89,7 @@ func (s *Summary) Add(event *mvccpb.Event, at Stamp) {
 		s.changes = append(s.changes, Change{Revision: kv.GetModRevision(), Time: at, Key: bytes.Clone(kv.GetKey())})
 	}
 	c := &s.changes[len(s.changes)-1]
-	for !bytes.HasPrefix(kv.GetKey(), c.Key) {
-		c.Key = c.Key[:len(c.Key)-1]
-	}
+	c.Key = c.Key[:commonPrefixBytes(c.Key, kv.GetKey())]
 	switch c.ValueBytes += int64(len(kv.GetValue())); {
 	case event.GetType() == mvccpb.Event_DELETE:
 		c.Deleted++

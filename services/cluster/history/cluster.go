@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -30,6 +31,8 @@ type Cluster struct {
 	Reset func()
 	// RequireLeader makes a watch fail at a member without a leader, so that Retry can try another.
 	RequireLeader bool
+	// User is the name under which the calls are made, or empty if there is none or it is unknown.
+	User string
 
 	// What head has last seen. generation is 0 if the cluster does not report it, and holdfast is set if
 	// it has the History service.
@@ -127,12 +130,20 @@ func (c *Cluster) Space(ctx context.Context) (usedBytes, quotaBytes int64) {
 	return response.GetDbSizeInUse(), response.GetDbSizeQuota()
 }
 
-// Readable returns the keys that a user may read. Users may ask that about themselves.
-func (c *Cluster) Readable(ctx context.Context, user string) (api.Ranges, error) {
+// Readable returns the keys that the user may read. Users may ask that about themselves.
+func (c *Cluster) Readable(ctx context.Context) (api.Ranges, error) {
+	return c.permitted(ctx, authpb.Permission_READ)
+}
+
+// permitted returns the keys for which the user has one kind of permission, READ or WRITE.
+func (c *Cluster) permitted(ctx context.Context, kind authpb.Permission_Type) (api.Ranges, error) {
 	auth := pb.NewAuthClient(c.Conn)
-	found, err := c.call(ctx, "read the user's roles", auth.UserGet, &pb.AuthUserGetRequest{Name: user})
+	found, err := c.call(ctx, "read the user's roles", auth.UserGet, &pb.AuthUserGetRequest{Name: c.User})
 	if err != nil {
 		return nil, err
+	}
+	if slices.Contains(found.GetRoles(), "root") {
+		return api.Ranges{Prefix("")}, nil
 	}
 	var ranges []api.Range
 	for _, name := range found.GetRoles() {
@@ -141,7 +152,7 @@ func (c *Cluster) Readable(ctx context.Context, user string) (api.Ranges, error)
 			return nil, err
 		}
 		for _, p := range role.GetPerm() {
-			if p.GetPermType() != authpb.Permission_WRITE {
+			if p.GetPermType() == kind || p.GetPermType() == authpb.Permission_READWRITE {
 				first := max(string(p.GetKey()), noLimit)
 				ranges = append(ranges, api.Range{Key: first, End: string(p.GetRangeEnd())})
 			}

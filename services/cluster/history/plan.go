@@ -1,12 +1,8 @@
 package history
 
 import (
-	"bytes"
-	"context"
 	"iter"
 	"math/rand/v2"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/services/api"
@@ -29,20 +25,29 @@ const (
 	SkipLease
 	// SkipLeased leaves a key that may be a lock, an election or a registration; see [Leases].
 	SkipLeased
+	// SkipPermanent leaves out a key of a file that had a lease or was a lock, because it would never expire.
+	SkipPermanent
+	// SkipMoved leaves the destination of a move whose source cannot be restored, because it has the only copy.
+	SkipMoved
 	// SkipConcurrent leaves a key that was written after the plan was made.
 	SkipConcurrent
 	// SkipTooLarge leaves a key whose write exceeds the cluster's request limit.
 	SkipTooLarge
 	// Unchanged is a key that already has the wanted state. It has no step.
 	Unchanged
-	// Kept is a key that Restore.KeepExtra saved from deletion. It has no step.
+	// Kept is a key that Restore.KeepExtra or Transfer.OnlyMissing leaves as it is. It has no step.
 	Kept
+	// Excluded is a key that ExcludeLeases leaves as it is. It has no step.
+	Excluded
 
 	actions
 )
 
 // Writes reports whether the action changes the key.
 func (a Action) Writes() bool { return a <= Delete }
+
+// Skips reports whether the action leaves a key in another state than the user has asked for.
+func (a Action) Skips() bool { return a > Delete && a < Unchanged }
 
 // Counts has the number of keys for each action.
 type Counts [actions]int64
@@ -51,8 +56,13 @@ type Counts [actions]int64
 func (c Counts) Writes() int64 { return c[Recreate] + c[Revert] + c[Delete] }
 
 // Skips returns the number of keys that are skipped.
-func (c Counts) Skips() int64 {
-	return c[SkipChanged] + c[SkipLease] + c[SkipLeased] + c[SkipConcurrent] + c[SkipTooLarge]
+func (c Counts) Skips() (total int64) {
+	for action, keys := range c {
+		if Action(action).Skips() {
+			total += keys
+		}
+	}
+	return total
 }
 
 // Step is the action for one key.
@@ -63,16 +73,38 @@ type Step struct {
 	Lease, LeaseTTL int64
 	// ModRevision is that of the key when the plan was made, or 0 if it did not exist.
 	ModRevision int64
-	// From is set for a put that moves a key. The same transaction deletes From, which had the mod
-	// revision FromRevision.
-	From         []byte
-	FromRevision int64
+	// From is the key that a move deletes when it writes this one. Only [Plan.Steps] and ApplyOptions.Skipped set it.
+	From []byte
+	// With is the other half of a move or of its undo. One transaction makes both writes, or neither. It is exported
+	// for the spool's encoding, and is nil in the steps that callers get.
+	With *Step
 }
 
 // bytes estimates the memory that a step needs in a transaction, which is more than its share of the request.
 func (s Step) bytes() int {
 	const overheadBytes = 256
-	return 2*len(s.Key) + 2*len(s.From) + len(s.Value) + overheadBytes
+	size := 2*len(s.Key) + len(s.Value) + overheadBytes
+	if s.With != nil {
+		size += 2*len(s.With.Key) + len(s.With.Value)
+	}
+	return size
+}
+
+// halves returns the step, followed by its other half if it has one.
+func (s Step) halves() []Step {
+	if s.With == nil {
+		return []Step{s}
+	}
+	return []Step{s, *s.With}
+}
+
+// skipped returns the step with a reason not to make it as the action of both halves.
+func (s Step) skipped(reason Action) Step {
+	s.Action = reason
+	if s.With != nil {
+		s.With = new(s.With.skipped(reason))
+	}
+	return s
 }
 
 // Plan is a list of steps that give keys of a cluster an earlier state, or that of a [Transfer]. Making it
@@ -81,8 +113,6 @@ type Plan struct {
 	Counts Counts
 	// Leased is the number of writes that attach a lease, and Held that of writes to keys that have one now.
 	Leased, Held int64
-	// Prefix is the longest common prefix of the keys that are written.
-	Prefix []byte
 
 	cluster *Cluster
 	options Options
@@ -93,6 +123,13 @@ type Plan struct {
 	// compared counts the keys, and writeBytes sums Step.bytes over the writes.
 	compared, writeBytes int64
 	task                 Task
+	// largest is the write with the most bytes. The cluster refuses those with tooLargeBytes or more, unless that is 0.
+	largest       Step
+	tooLargeBytes int
+	// revision is the one at which a restore or a transfer has read the cluster.
+	revision int64
+	// swept has the ranges in which the plan leaves no other keys than the wanted ones.
+	swept []api.Range
 }
 
 // Options are the settings of a [Plan].
@@ -132,68 +169,53 @@ func NewPlan(c *Cluster, options Options) *Plan {
 // Close frees the plan's temporary file.
 func (p *Plan) Close() { p.spool.close() }
 
+// Revision returns the revision at which a restore or a transfer has read the cluster.
+func (p *Plan) Revision() int64 { return p.revision }
+
 // Steps returns the writes and the skipped keys.
-func (p *Plan) Steps() iter.Seq2[Step, error] { return p.spool.steps() }
-
-// SpaceBytes estimates how much the writes add to a database. It errs on the high side: it allows for pages
-// that are partly filled, and not for compression.
-func (p *Plan) SpaceBytes() int64 { return p.writeBytes + p.writeBytes/2 }
-
-// Restore describes the return of a prefix to an earlier state.
-type Restore struct {
-	// The keys are written with To in place of Prefix, and without their leases if the two differ.
-	Prefix, To string
-	// KeepExtra keeps the keys that did not exist then.
-	KeepExtra bool
-	// OneKey selects only the key that equals the prefix.
-	OneKey bool
-}
-
-// AddRestore adds the steps that give a prefix the state then, which must be a view of that prefix. It returns
-// the point at which it read the cluster.
-func (p *Plan) AddRestore(ctx context.Context, then State, r Restore) (point Point, err error) {
-	defer p.endProgress()
-	if r.To == r.Prefix { // a copy is no undo
-		p.label.ReturnsTo = then.Point().Revision
-	}
-	keys := Prefix(r.To)
-	if r.OneKey {
-		keys = api.Range{Key: r.To}
-	}
-	err = p.cluster.View(ctx, When{}, keys, func(now State) error {
-		point = now.Point()
-		for d, err := range Compare(r.move(then.Scan(ctx)), now.Scan(ctx)) {
+func (p *Plan) Steps() iter.Seq2[Step, error] {
+	return Sequence(func(emit func(Step) bool) error {
+		for stored, err := range p.stored() {
 			if err != nil {
 				return err
 			}
-			action := p.options.Leases.Decide(d)
-			if d.Then == nil && r.KeepExtra {
-				action = Kept
-			}
-			if err := p.add(action, d, then); err != nil {
-				return err
+			for _, step := range p.listed(stored) {
+				if !emit(step) {
+					return nil
+				}
 			}
 		}
 		return nil
 	})
-	return point, err
 }
 
-func (r Restore) move(keys iter.Seq2[*mvccpb.KeyValue, error]) iter.Seq2[*mvccpb.KeyValue, error] {
-	if r.To == r.Prefix {
-		return keys
-	}
-	return func(yield func(*mvccpb.KeyValue, error) bool) {
-		for kv, err := range keys {
-			if err == nil {
-				kv = &mvccpb.KeyValue{Key: append([]byte(r.To), kv.GetKey()[len(r.Prefix):]...), Value: kv.GetValue()}
+// stored returns the steps as they are applied, each with its other half.
+func (p *Plan) stored() iter.Seq2[Step, error] {
+	return func(yield func(Step, error) bool) {
+		for step, err := range p.spool.steps() {
+			if step.Action.Writes() && p.tooLargeBytes > 0 && step.bytes() >= p.tooLargeBytes {
+				step = step.skipped(SkipTooLarge)
 			}
-			if !yield(kv, err) {
+			if !yield(step, err) {
 				return
 			}
 		}
 	}
 }
+
+// listed returns a stored step as it is shown and counted: as one key for a move, and otherwise as each half.
+func (p *Plan) listed(step Step) []Step {
+	if step.With != nil && p.transfer != nil {
+		step.From, step.With = step.With.Key, nil
+	}
+	steps := step.halves()
+	steps[0].With = nil
+	return steps
+}
+
+// SpaceBytes estimates how much the writes add to a database. It errs on the high side: it allows for pages
+// that are partly filled, and not for compression.
+func (p *Plan) SpaceBytes() int64 { return p.writeBytes + p.writeBytes/2 }
 
 // AddWrite adds the step that gives one key the state d.Then, even if it has that state. A plan of such
 // steps is an ordinary write, not an undo, and ignores Options.Leases.
@@ -202,10 +224,11 @@ func (p *Plan) AddWrite(d Difference) error {
 	if d.Then == nil {
 		action = Delete
 	}
-	return p.add(action, d, &clusterState{})
+	return p.store(p.count(action, d, 0))
 }
 
-func (p *Plan) add(action Action, d Difference, then State) error {
+// count records the action for a key, and returns its step. leaseTTL is that of the lease of d.Then.
+func (p *Plan) count(action Action, d Difference, leaseTTL int64) Step {
 	const quietKeys = 20_000 // fewer are compared too quickly for a progress bar
 	p.compared++
 	p.task.Add(1)
@@ -217,29 +240,28 @@ func (p *Plan) add(action Action, d Difference, then State) error {
 	if p.options.Inspect != nil {
 		p.options.Inspect(action, d)
 	}
-	if action == Unchanged || action == Kept {
-		return nil
-	}
 	step := Step{Action: action, Key: d.Key(), ModRevision: d.Now.GetModRevision()}
-	if p.transfer != nil && p.transfer.Move && d.Then != nil {
-		step.From, step.FromRevision = p.transfer.source(step.Key), d.Then.GetModRevision()
-	}
 	if action.Writes() {
-		step.Value, step.Lease, step.LeaseTTL = d.Then.GetValue(), d.Then.GetLease(), then.LeaseTTL(d.Then.GetLease())
-		if p.writeBytes += int64(step.bytes()); step.Lease != 0 {
+		step.Value, step.Lease, step.LeaseTTL = d.Then.GetValue(), d.Then.GetLease(), leaseTTL
+		if step.Lease != 0 {
 			p.Leased++
 		}
 		if d.Now.GetLease() != 0 {
 			p.Held++
 		}
-		if p.Counts.Writes() == 1 {
-			p.Prefix = bytes.Clone(step.Key)
-		}
-		for !bytes.HasPrefix(step.Key, p.Prefix) || step.From != nil && !bytes.HasPrefix(step.From, p.Prefix) {
-			p.Prefix = p.Prefix[:len(p.Prefix)-1]
+	}
+	return step
+}
+
+// store appends a step to the plan, if it is a write or a skip.
+func (p *Plan) store(step Step) error {
+	if step.Action.Writes() {
+		p.writeBytes += int64(step.bytes())
+		if step.bytes() > p.largest.bytes() {
+			p.largest = step
 		}
 	}
-	if p.options.Discard {
+	if p.options.Discard || !step.Action.Writes() && !step.Action.Skips() {
 		return nil
 	}
 	return p.spool.add(step)

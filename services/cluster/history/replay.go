@@ -26,6 +26,8 @@ import (
 // progressInterval is how often a replay asks whether its watch has caught up.
 const progressInterval = 50 * time.Millisecond
 
+var errUnprovable = errors.New("cannot prove that the history is complete")
+
 // Events implements [Source].
 func (c *Cluster) Events(ctx context.Context, q Query) iter.Seq2[*mvccpb.Event, error] {
 	return Sequence(func(emit func(*mvccpb.Event) bool) error { return c.replay(ctx, q, nil, emit) })
@@ -64,8 +66,8 @@ func (c *Cluster) search(ctx context.Context, q Query, emit func(*mvccpb.Event) 
 		return !Contains(q.Keys, e.GetKv().GetKey()) || emit(e)
 	})
 	if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
-		return fmt.Errorf("cannot prove that the history is complete: on etcd %q that needs a user who may read "+
-			"all keys, or an upgrade to at least 3.4.31 or 3.5.13", member.GetVersion())
+		return fmt.Errorf("%w: on etcd %q that needs a user who may read all keys, "+
+			"or an upgrade to at least 3.4.31 or 3.5.13", errUnprovable, member.GetVersion())
 	}
 	return err
 }

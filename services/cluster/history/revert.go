@@ -70,7 +70,7 @@ func (p Part) Events(ctx context.Context, source Source) iter.Seq2[*mvccpb.Event
 		c, revisions := p.Change, p.Change.Revisions()
 		// etcd lets a transaction both put and delete a key, if the deletion is nested or has no upper
 		// limit. Only if a key may repeat must the events wait in memory.
-		mayRepeat := c.resumed || c.Undo == nil && c.Deleted > 0 && c.Deleted < c.Keys()
+		mayRepeat := c.resumed || c.Undo == nil && c.listed == nil && c.Deleted > 0 && c.Deleted < c.Keys()
 		var held []*mvccpb.Event
 		last := map[string]*mvccpb.Event{}
 		var received int64
@@ -103,97 +103,70 @@ func (p Part) Events(ctx context.Context, source Source) iter.Seq2[*mvccpb.Event
 	})
 }
 
-// AddRevert adds the steps that take back a part of a change, which source has listed. It skips each
+// errIncomplete returns the error for a change of which the cluster knows only some revisions.
+func errIncomplete(change Change) error {
+	return fmt.Errorf("revision %d belongs to a change whose other revisions are compacted or unknown, "+
+		`so it cannot be taken back whole: use "holdfast undo --prefix" with --since`, change.Revision)
+}
+
+// AddRevert adds the steps that take back the parts of one change, which source has listed. It skips each
 // key that is no longer as the change left it. If source is a [Timeline], it also skips a key that was
 // deleted again, and returns a *GapError if that is unknown.
-func (p *Plan) AddRevert(ctx context.Context, source Source, part Part) error {
+//
+// It returns a *HalfMoveError if the parts have only one side of a move.
+func (p *Plan) AddRevert(ctx context.Context, source Source, parts []Part) error {
 	defer p.endProgress()
-	change := part.Change
-	if change.Undo.GetIncomplete() {
-		return fmt.Errorf("revision %d belongs to a change whose other revisions are compacted or unknown, "+
-			`so it cannot be taken back whole: use "holdfast undo --prefix" with --since`, change.Revision)
+	if len(parts) == 0 {
+		return nil
 	}
-	p.label.Reverts = max(p.label.GetReverts(), change.Revision)
-	p.label.Progress.Selection ^= part.selection()
-	return source.View(ctx, When{Revision: change.Revisions()[0] - 1}, part.narrowed(), func(then State) error {
-		return p.cluster.View(ctx, When{}, part.narrowed(), func(now State) error {
-			r := &reverter{plan: p, keys: part.narrowed(), then: then, now: now}
-			if t, ok := source.(Timeline); ok && change.Deleted > 0 {
-				if err := r.later.read(ctx, p.cluster, t, part, now.Point().Revision); err != nil {
-					return err
-				}
+	for _, part := range parts {
+		if part.Change.Undo.GetIncomplete() {
+			return errIncomplete(part.Change)
+		}
+		p.label.Reverts = max(p.label.GetReverts(), part.Change.Revision)
+		p.label.Progress.Selection ^= part.selection()
+	}
+	newest, allKeys := Newest(parts), parts[0].Keys == Prefix("")
+	if !allKeys {
+		if err := p.cluster.checkBothSides(ctx, source, parts); err != nil {
+			return err
+		}
+	}
+	// The label also shows a move whose source the user may not read.
+	needsSources := !allKeys && newest.labelledAsMove() && !newest.resumed
+	r := reverter{cluster: p.cluster, source: source, leases: p.options.Leases, readsLater: true}
+	return r.walk(ctx, parts, func(group []*reversal) error {
+		if needsSources && !allPutsAreMoves(group) {
+			return &HalfMoveError{Revisions: ListOf([]int64{newest.Revision})}
+		}
+		for _, key := range group {
+			if err := p.addReversal(key); err != nil {
+				return err
 			}
-			return r.run(ctx, part.Events(ctx, source))
-		})
+		}
+		return nil
 	})
 }
 
-// reverter plans the reversal of one change. It looks up the keys of that change instead of scanning
-// their range, because a few keys far apart may have most of the store between them.
-type reverter struct {
-	plan      *Plan
-	keys      api.Range
-	then, now State
-	later     laterWrites
-}
-
-func (r *reverter) run(ctx context.Context, events iter.Seq2[*mvccpb.Event, error]) error {
-	var page []*mvccpb.Event
-	size := pageKeysFirst
-	for event, err := range events {
-		if err != nil {
-			return err
-		}
-		before := event.GetKv().GetModRevision() - 1
-		nextRevision := before != r.then.Point().Revision
-		if len(page) >= size || nextRevision {
-			read, err := r.addPage(ctx, page)
-			if err != nil {
-				return err
-			}
-			page, size = page[:0], nextPageSize(len(page), read, txnOpsMax)
-		}
-		if nextRevision { // only a cluster lists changes of several revisions
-			r.then = r.plan.cluster.at(before, r.keys)
-		}
-		page = append(page, event)
+// addReversal adds the step for a key. The source of a move is added with its destination.
+func (p *Plan) addReversal(key *reversal) error {
+	if key.movedAway {
+		return nil
 	}
-	_, err := r.addPage(ctx, page)
-	return err
-}
-
-// addPage adds the steps for some events, and returns the size of the values that it read.
-func (r *reverter) addPage(ctx context.Context, events []*mvccpb.Event) (read int, _ error) {
-	if len(events) == 0 {
-		return 0, nil
+	if key.source == nil {
+		return p.store(p.count(key.action, key.Difference, key.leaseTTL))
 	}
-	keys := make([][]byte, len(events))
-	for i, event := range events {
-		keys[i] = event.GetKv().GetKey()
+	source, action := key.source, key.action
+	if action.Writes() && !source.action.Writes() && source.action != Unchanged {
+		action = SkipMoved
 	}
-	then, err := r.then.Get(ctx, keys)
-	if err != nil {
-		return 0, err
+	first := p.count(source.action, source.Difference, source.leaseTTL)
+	second := p.count(action, key.Difference, key.leaseTTL)
+	if first.Action.Writes() && second.Action.Writes() {
+		first.With = &second
+		return p.store(first)
 	}
-	now, err := r.now.Get(ctx, keys)
-	if err != nil {
-		return 0, err
-	}
-	for i, event := range events {
-		d := Difference{Then: then[i], Now: now[i]}
-		action := r.plan.options.Leases.Decide(d)
-		if action != Unchanged && (!(Difference{After(event), d.Now}).None() || r.later.byClient(keys[i])) {
-			action = SkipChanged
-		}
-		if action == Recreate && r.later.gap != nil {
-			return 0, r.later.gap
-		}
-		if err := r.plan.add(action, d, r.then); err != nil {
-			return 0, err
-		}
-		read += len(d.Then.GetValue()) + len(d.Now.GetValue())
-	}
-	return read, nil
+	return cmp.Or(p.store(first), p.store(second))
 }
 
 // After returns the key as an event left it, or nil if the event deleted it.

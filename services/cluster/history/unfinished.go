@@ -1,7 +1,6 @@
 package history
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -96,13 +95,7 @@ func (c Change) continues(earlier Change) bool {
 // join returns the sum of the change and an earlier one. Both must have labels.
 func (c Change) join(earlier Change) Change {
 	c.resumed = true
-	c.Created += earlier.Created
-	c.Updated += earlier.Updated
-	c.Deleted += earlier.Deleted
-	c.ValueBytes += earlier.ValueBytes
-	for !bytes.HasPrefix(earlier.Key, c.Key) {
-		c.Key = c.Key[:len(c.Key)-1]
-	}
+	c.addCounts(earlier)
 	c.Undo = proto.CloneOf(c.Undo)
 	c.Undo.Revisions = slices.Concat(earlier.Revisions(), c.Revisions())
 	c.Undo.Incomplete = c.Undo.GetIncomplete() || earlier.Undo.GetIncomplete()

@@ -242,7 +242,7 @@ func TestRestoreRefusesATimeThatItCannotPlace(t *testing.T) {
 		after := time.Now()
 		backup.stop(t)
 
-		require.Regexp(t, `revision 2 was committed before .*revision 3 .*pass --revision`,
+		require.Regexp(t, `revision 2 was committed before .*revision 3 .*choose a revision`,
 			fails(t, "restore", "--from", bucket, atTime(between), "--prefix=/p/", "--delete-extra", endpoints(m.Cluster)))
 		require.Len(t, liveState(t, m.client).Keys, 2)
 		require.EqualValues(t, 2, fileState(t, restore(t, bucket, "--time", stopped)).Revision)

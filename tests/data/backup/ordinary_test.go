@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"encoding/pem"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -118,16 +117,13 @@ func TestPrefixRestoreOfTheLargestValue(t *testing.T) {
 	put(t, client, "/p/a", "")
 	putLargest(t, client, "/p/b", 20000)
 	put(t, client, "/p/c", "")
-	want := liveState(t, client).Keys["/p/b"].Value
 	startBackup(t, c, bucket).stop(t)
 	ok(client.Delete(bounded(t), "/p/", clientv3.WithPrefix()))(t)
 	undo := []string{"restore", "--from", bucket, "--prefix=/p/", endpoints(c)}
-	require.Contains(t, succeeds(t, undo...), "3 keys written")
-	require.Equal(t, want, liveState(t, client).Keys["/p/b"].Value)
-
-	const longer = "/a prefix that makes the request too large/"
-	require.Contains(t, fails(t, append(undo, "--to-prefix", longer)...), fmt.Sprintf("%q", longer+"b"))
-	require.Contains(t, liveState(t, client).Keys, longer+"c", "one key does not block the others")
+	for _, mode := range []string{"--dry-run", "--yes"} {
+		require.Contains(t, isPartial(t, append(undo, mode)...), "skip     /p/b (too large for a transaction")
+	}
+	require.Len(t, liveState(t, client).Keys, 2, "one key does not block the others")
 }
 
 func TestFindInspectAndUndo(t *testing.T) {
@@ -143,28 +139,33 @@ func TestFindInspectAndUndo(t *testing.T) {
 	put(t, client, "/app/new", "")
 	backup.stop(t)
 
-	require.Regexp(t, `^TIMELINE +REVISION +TIME +CHANGE +KEY\n1 +2 +20\S+Z +put +"/app/a"\n1 +3 +\S+ +put +"/app/b\\n"\n`+
-		`1 +5 +\S+ +lease-ended +"/app/a"\n1 +6 +\S+ +put +"/app/new"\n$`, succeeds(t, "log", "--from", bucket, "--prefix=/app/"))
+	require.Regexp(t, `^REVISION +TIME +SIZE +CHANGE\n6 .* created /app/new\n5 .* deleted /app/a\n`+
+		`3 .* created "/app/b\\n"\n2 .* created /app/a\n$`, succeeds(t, "log", "--from", bucket, "--prefix=/app/"))
+	require.Contains(t, fails(t, "log"), "--from is required")
 	require.Contains(t, fails(t, "log", "--from", bucket, "--prefix=/ap/"), "no key matches")
-	var change struct {
-		Revision int64
-		Key      []byte
+	var page struct {
+		Changes []struct {
+			Revision int64
+			Key      []byte
+		}
 	}
-	require.NoError(t, json.Unmarshal([]byte(succeeds(t, "log", "--from", bucket, "--prefix=/o", "-w", "json")), &change))
-	require.Equal(t, []any{int64(4), "/other"}, []any{change.Revision, string(change.Key)})
+	require.NoError(t, json.Unmarshal([]byte(succeeds(t, "log", "--from", bucket, "--prefix=/o", "-w", "json")), &page))
+	require.Equal(t, []any{int64(4), "/other"}, []any{page.Changes[0].Revision, string(page.Changes[0].Key)})
 	require.Regexp(t, `revision 4 \(timeline 1, 20\S+\) .* 3 keys, 1 leases, 0 users`,
 		succeeds(t, "restore", "--from", bucket, atRevision(4), "--output", filepath.Join(t.TempDir(), "db")))
 
-	undo := []string{"restore", "--from", bucket, atRevision(4), "--prefix=/app/"}
-	require.Contains(t, succeeds(t, append(undo, endpoints(c), "--to-prefix=/old/")...), "3 keys, 1 leases, 0 users")
+	undo := []string{"restore", "--from", bucket, atRevision(4), "--prefix=/app/", "--include-leased"}
+	require.Contains(t, succeeds(t, append(undo, endpoints(c), "--to-prefix=/old/")...),
+		"/app/ as /old/ from revision 4")
 	got := liveState(t, client)
 	require.Equal(t, []any{"1", "2", 5}, []any{got.Keys["/old/a"].Value, got.Keys["/old/b\n"].Value, len(got.Keys)})
-	require.Empty(t, got.Leases, "the copies must not expire")
+	require.EqualValues(t, lease, got.Keys["/old/a"].Lease, "the copy of a lock must not be permanent")
 	require.Contains(t, fails(t, append(undo, endpoints(c), "--to-prefix=/", "--delete-extra")...), "would delete the keys under --prefix")
-	require.Contains(t, succeeds(t, append(undo, endpoints(c), "--delete-extra", "--dry-run")...), "put \"/app/a\"\ndelete \"/app/new\"\n")
+	require.Contains(t, succeeds(t, append(undo, endpoints(c), "--delete-extra", "--dry-run")...),
+		"  delete   /app/new\n  restore  /app/a\n")
 
 	put(t, other.Client(t), "/app/theirs", "")
-	require.Contains(t, fails(t, append(undo, endpoints(other), "--delete-extra")...), "confirm it with --yes")
+	require.Contains(t, fails(t, append(undo, endpoints(other), "--delete-extra")...), "confirm the restore with --yes")
 	require.Len(t, liveState(t, other.Client(t)).Keys, 1)
 	succeeds(t, append(undo, endpoints(other), "--delete-extra", "--yes")...)
 	require.NotContains(t, liveState(t, other.Client(t)).Keys, "/app/theirs")

@@ -67,8 +67,8 @@ func TestPrefixRestoreNamesAnotherHistory(t *testing.T) {
 		put(t, m.client, "/app/extra", "")
 		require.Regexp(t, `Warning: .*another cluster or history: .*"/app/env" differs at revision 2`,
 			succeeds(t, append(putBack, "--dry-run")...))
-		require.Contains(t, fails(t, append(putBack, "--delete-extra")...), "confirm it with --yes")
-		require.Contains(t, fails(t, putBack...), "confirm it with --yes")
+		require.Contains(t, fails(t, append(putBack, "--delete-extra")...), "confirm the restore with --yes")
+		require.Contains(t, fails(t, putBack...), "confirm the restore with --yes")
 		require.Equal(t, "staging", liveState(t, m.client).Keys["/app/env"].Value)
 		succeeds(t, append(putBack, "--yes")...)
 		require.Equal(t, "production", liveState(t, m.client).Keys["/app/env"].Value)

@@ -1,10 +1,10 @@
 package backup
 
 import (
-	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -76,11 +76,11 @@ func TestPrefixRestoreLeavesAKeyWithItsNewLease(t *testing.T) {
 	startBackup(t, c, bucket).stop(t)
 	ok(client.Revoke(ctx, old))(t)
 	put(t, client, "/app/registered", "current", clientv3.WithLease(current))
-	for _, written := range []int{1, 0} { // the first run grants the old lease again
-		out := isPartial(t, "restore", "--from", bucket, "--prefix=/app/", "--delete-extra", endpoints(c))
+	for _, first := range []bool{true, false} { // the first run grants the old lease again
+		out := isPartial(t, "restore", "--from", bucket, "--prefix=/app/", "--include-leased", endpoints(c))
 		require.EqualValues(t, current, ok(client.Get(ctx, "/app/registered"))(t).Kvs[0].Lease)
-		require.Contains(t, out, fmt.Sprint(written, " keys written"))
-		require.Contains(t, out, "1 keys skipped")
+		require.Equal(t, first, strings.Contains(out, "Changed 1 key"), out)
+		require.Contains(t, out, "skip     /app/registered (it has a new lease")
 	}
 }
 

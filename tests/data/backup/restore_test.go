@@ -186,11 +186,12 @@ func TestUndoDeleteWithTLSAuthAndEncryption(t *testing.T) {
 
 	asRoot := slices.Concat([]string{"--from", bucket, keyed, endpoints(c)}, c.TLSFlags(t, "root"))
 	require.Contains(t, succeeds(t, append([]string{"verify"}, asRoot...)...), fmt.Sprint("The cluster has the same hash at revision ", last))
-	undo := append([]string{"restore", "--prefix=/app/", atRevision(want.Revision)}, asRoot...)
-	require.Contains(t, succeeds(t, append(undo, "--dry-run", "--delete-extra")...), "10 keys written, 1 unchanged, 1 extra keys deleted")
+	undo := append([]string{"restore", "--prefix=/app/", "--include-leased", atRevision(want.Revision)}, asRoot...)
+	require.Contains(t, succeeds(t, append(undo, "--dry-run", "--delete-extra")...),
+		"would restore 9 keys, revert 1 key and delete 1 key.")
 	require.Equal(t, last, liveState(t, client).Revision)
-	require.Contains(t, succeeds(t, undo...), "10 keys written, 1 unchanged, 1 extra keys kept")
-	require.Contains(t, succeeds(t, append(undo, "--delete-extra")...), "0 keys written, 11 unchanged, 1 extra keys deleted")
+	require.Contains(t, succeeds(t, undo...), "restore 9 keys and revert 1 key.\nIt keeps 1 key")
+	require.Contains(t, succeeds(t, append(undo, "--delete-extra")...), "will delete 1 key.")
 	got := liveState(t, client)
 	want.Keys["/app0"] = keyState{Value: "outside, changed"}
 	require.Len(t, got.Keys, len(want.Keys))

@@ -68,7 +68,7 @@ func TestKeysThatAreLeftOutAreReported(t *testing.T) {
 		s.deletePrefix("/app/")
 		s.put("/app/moved", "", clientv3.WithLease(s.grant(900)))
 		require.Contains(t, s.run(skipped, "backup", "restore", "--from", bucket, "--prefix=/app/"),
-			fmt.Sprintf("skip %q (it has or had a lease)\nskip %q (it has a new lease)\n", lock, "/app/moved"))
+			"  skip     "+lock+" (it has or had a lease)\n  skip     /app/moved (it has a new lease;")
 
 		require.Contains(t, s.run(success, "undo", "--prefix=/app/", "--since", s.revision()), "already in that state")
 	})

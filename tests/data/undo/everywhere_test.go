@@ -46,6 +46,8 @@ func worksByRevision(t *testing.T, s store, knowsTimes bool) {
 	stepsBackwards(t, s)
 	noticesAMistypedKey(t, s)
 	keysAsFiles(t, s, knowsTimes)
+	followsTheFourRules(t, s)
+	keepsConfigurationInAFile(t, s)
 	if !knowsTimes {
 		findsTheLastChange(t, s)
 		require.Contains(t, s.run(failed, "undo", "--prefix=/app/", "--since=10m", "--yes"), "does not record times")
@@ -180,6 +182,7 @@ func followsTheRulesOfLeases(t *testing.T, s store) {
 }
 
 func stopsAtACompaction(t *testing.T, s store) {
+	old := s.put("/old", "1")
 	s.put("/c", "1")
 	compacted := s.put("/c", "2")
 	last := s.put("/c", "3")
@@ -188,6 +191,8 @@ func stopsAtACompaction(t *testing.T, s store) {
 	require.Regexp(t, fmt.Sprintf(`CHANGE\n%d .* updated /c\nThe list ends here because %s`, last, cut), s.run(success, "history", "/c"))
 	require.Contains(t, s.run(partial, "history", "/c", "--since", compacted-2), cut)
 	s.run(success, "history", "/c", "--since", compacted)
+	require.Equal(t, fmt.Sprintf("The key exists, and was last changed in revision %d.\n"+
+		"The list ends here because %s.\n", old, cut), s.run(success, "history", "/old"))
 	require.Contains(t, s.run(failed, "undo", compacted, "--yes"), cut)
 	require.Contains(t, s.run(failed, "undo", "--prefix=/c", "--since", compacted-1, "--yes"), cut)
 	require.Contains(t, s.run(trouble, "diff", "/c", "--since", compacted-1), cut)
@@ -228,4 +233,10 @@ func respectsPermissions(t *testing.T, c *framework.Cluster, s store) {
 	want["/read/a"] = "1"
 	require.Equal(t, want, s.contents())
 	transfersRespectPermissions(t, app)
+
+	s.put("/theirs/a", "1")
+	s.with("--user=root:secret").run(success, "move", "/theirs/", "/mine/given/", "--yes")
+	if c.Name != "etcd" { // only a label shows that move
+		require.Contains(t, app.run(failed, "undo", "last", "--yes"), "whose source this user may not read")
+	}
 }

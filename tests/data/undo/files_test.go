@@ -87,7 +87,7 @@ func exportsAndImportsAnyBytes(t *testing.T, s store) {
 		s.run(success, "import", s.file(s.stdout(success, "export", "--prefix=/any/", at, "-w", format)), "--yes")
 		require.Equal(t, want, s.contents())
 	}
-	s.run(success, "import", s.file(s.stdout(success, "export", "--prefix=/none/")),
+	s.run(success, "import", s.file(s.stdout(success, "export", "--prefix=/none/", "--allow-empty")),
 		"--prefix=/any/", "--delete-extra", "--yes")
 	require.Empty(t, s.under("/any/"))
 }
@@ -120,7 +120,7 @@ func copiesAndMoves(t *testing.T, s store) {
 	require.Equal(t, map[string]string{"a": "1", "b": "1", "bb": "2", "extra": ""}, s.under("/to/"))
 	want := s.contents()
 	require.Contains(t, s.run(success, "move", "/from/", "/to/", "--delete-extra", "--yes"),
-		"  update   /to/a from /from/a\n  create   /to/ab from /from/ab\n  delete   /to/b\n")
+		"  delete   /to/extra\n  update   /to/a from /from/a\n  create   /to/ab from /from/ab\n")
 	require.Equal(t, before+3, s.revision(), "each is one transaction")
 	require.Contains(t, s.run(failed, "move", "/from/", "/to/", "--delete-extra", "--yes"), "no key matches /from/")
 	require.Equal(t, map[string]string{"a": "1", "ab": "2"}, s.under("/to/"))
@@ -172,8 +172,14 @@ func takesBackALargeMove(t *testing.T, s store, labels bool) {
 		s.run(success, "undo", "last", "--yes")
 	} else {
 		require.Contains(t, s.run(failed, "undo", "last", "--yes"), "a part of a larger change")
-		require.Contains(t, output, fmt.Sprintf("holdfast undo --prefix /large/ --since %d\n", before))
-		s.run(success, "undo", "--prefix=/large/", "--since", before, "--yes")
+		revisions := fmt.Sprintf("%d-%d", before+1, s.revision())
+		require.Contains(t, output, "holdfast undo "+revisions+"\n")
+		require.Contains(t, s.run(failed, "undo", before+2, "--yes"), revisions)
+		require.Contains(t, s.run(failed, "undo", "--prefix=/large/new/", "--since", before, "--yes"), revisions)
+		s.run(failed, "undo", revisions, "--prefix=/large/new/", "--yes")
+		want["/large/theirs"] = "kept"
+		s.put("/large/theirs", "kept")
+		s.run(success, "undo", revisions, "--yes")
 	}
 	require.Equal(t, want, s.contents())
 }
@@ -228,6 +234,20 @@ func transfersRespectPermissions(t *testing.T, app store) {
 	require.Contains(t, app.run(failed, "import", app.file("/mine/i: 1\n/theirs/i: 2\n"), "--yes"), "permission denied")
 	require.Contains(t, app.run(failed, "history", "--prefix=/theirs/", "--follow"), "permission denied")
 	require.Empty(t, app.stdout(failed, "export", "--prefix=/"))
+
+	var allowed strings.Builder
+	for i := range 100 {
+		fmt.Fprintf(&allowed, "/mine/%d: 1\n/too/%[1]d: 1\n", i)
+	}
+	for _, forbidden := range []string{"/read/a", "/theirs/a", "/a"} {
+		file := app.file(allowed.String() + forbidden + ": new\n")
+		for _, mode := range []string{"--dry-run", "--yes"} {
+			require.Regexp(t, `nothing was changed: permission denied: .* "`+forbidden+`"`,
+				app.run(failed, "import", file, mode))
+		}
+	}
+	require.Contains(t, app.run(differs, "diff", "--file", app.file("/read/a: new")), "+new")
+	require.Contains(t, app.run(failed, "undo", "last", "--prefix=/too/", "--yes"), "taken back only whole")
 	require.Equal(t, want, app.contents())
 }
 
@@ -301,6 +321,11 @@ func TestBadTransfersAreRefusedBeforeTheyConnect(t *testing.T) {
 		"--prefix is required":          {"export"},
 		"requires two arguments":        {"copy", "/a"},
 		"must not be empty":             {"copy", "", "/b", "--prefix"},
+		"run: holdfast move /ab/ /a/":   {"move", "/ab", "/a", "--prefix"},
+		"exclude each other":            {"export", "--prefix=/a/", "--include-leased", "--exclude-leased"},
+		"--only-missing and":            {"import", "-", "--prefix=/a/", "--only-missing", "--delete-extra"},
+		"--add-prefix must not be":      {"import", "-", "--add-prefix="},
+		"puts every key outside":        {"import", "-", "--add-prefix=/a/", "--prefix=/b/"},
 		"/a/ and /a/b/ overlap":         {"move", "/a/", "/a/b/"},
 		"/ab and /a overlap":            {"copy", "/ab", "/a", "--prefix"},
 		"/a and /a overlap":             {"move", "/a", "/a"},

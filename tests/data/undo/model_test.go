@@ -172,7 +172,8 @@ func (m *model) work(rounds int) {
 			m.must(m.client.Revoke(m.ctx(), m.leases[0]))
 			m.leases = m.leases[1:]
 		}
-		m.put(modelKey(m.IntN(modelKeys)), "1") // so that each round has a revision
+		key := modelKey(m.IntN(modelKeys))
+		m.put(key, key+"=1") // so that each round has a revision
 		m.learn(0)
 		if target := m.between(max(m.oldest, m.head()-8), m.head()); m.past[target].undo != raced {
 			m.undo(m.store, target, false)
@@ -192,7 +193,8 @@ func (m *model) transaction(depth int) clientv3.Op {
 }
 
 func (m *model) operation(depth int) clientv3.Op {
-	key, value := modelKey(m.IntN(modelKeys)), fmt.Sprint(m.IntN(3))
+	key := modelKey(m.IntN(modelKeys))
+	value := fmt.Sprint(key, "=", m.IntN(3)) // no two keys have the same value, so no revision is a move
 	lease := clientv3.WithLease(m.leases[m.IntN(len(m.leases))])
 	if depth == 0 && m.IntN(4) == 0 {
 		return m.transaction(1)

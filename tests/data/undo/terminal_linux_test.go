@@ -87,3 +87,28 @@ func TestWritesWhileAMoveAsks(t *testing.T) {
 	}, "move", "/old/", "/new/", "--delete-extra")
 	require.Equal(t, want, s.contents(), "such a move is never made in part")
 }
+
+func TestAKeyThatIsCreatedDuringTheQuestionIsReported(t *testing.T) {
+	t.Parallel()
+	s := standalone(t)
+	create := func(key string) func() string {
+		return func() string {
+			s.put(key, "during")
+			return "y"
+		}
+	}
+	s.put("/old/a", "1")
+	s.onTerminal(failed, create("/old/b"), "move", "/old/", "/new/", "--delete-extra")
+	require.Empty(t, s.under("/new/"), "a second run would have deleted /new/a")
+	require.Contains(t, s.onTerminal(skipped, create("/old/c"), "move", "/old/", "/new/"), "skip     /old/c (a client")
+	require.Equal(t, map[string]string{"c": "during"}, s.under("/old/"))
+
+	moved := fmt.Sprint(s.revision())
+	s.onTerminal(skipped, create("/old/a"), "undo", moved)
+	require.Equal(t, map[string]string{"a": "1"}, s.under("/new/"), "it has the only copy of that value")
+
+	file := s.file("/new/x: 1")
+	s.onTerminal(success, create("/new/x"), "import", file, "--only-missing")
+	require.Contains(t, s.onTerminal(skipped, create("/new/y"), "import", file, "--prefix=/new/", "--delete-extra"),
+		"skip     /new/y (a client")
+}

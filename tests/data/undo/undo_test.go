@@ -70,9 +70,11 @@ func TestALargeUndoCanBeTakenBackOnEtcd(t *testing.T) {
 	s.fill("/app/b", 100, 10)
 	deleted := s.deletePrefix("/app/")
 	output := s.run(success, "undo", deleted, "--yes")
-	require.Contains(t, output, fmt.Sprintf("\n  holdfast undo --prefix /app/ --since %d\n", deleted))
+	revisions := fmt.Sprintf("%d-%d", deleted+1, deleted+2)
+	require.Contains(t, output, "\n  holdfast undo "+revisions+"\n")
 	require.NotContains(t, output, "Warning")
-	s.run(success, "undo", "--prefix", "/app/", "--since", deleted, "--yes")
+	require.Contains(t, s.run(failed, "undo", fmt.Sprint(deleted, "-", deleted+1), "--yes"), "more than once")
+	s.run(success, "undo", revisions, "--yes")
 	require.Empty(t, s.contents())
 }
 
@@ -131,7 +133,10 @@ func TestTransactionsFollowTheClustersLimits(t *testing.T) {
 				break
 			}
 		}
-		require.Contains(t, s.run(skipped, "undo", s.deletePrefix("/app/"), "--yes"), "skip     /app/largest (too large for a transaction")
+		deleted := s.deletePrefix("/app/")
+		for _, mode := range []string{"--dry-run", "--yes"} {
+			require.Contains(t, s.run(skipped, "undo", deleted, mode), "skip     /app/largest (too large for a")
+		}
 		require.Equal(t, want, s.contents())
 	})
 }
@@ -252,6 +257,11 @@ func TestBadInputChangesNothing(t *testing.T) {
 			"undo --since=1":                      "--since needs --prefix",
 			"undo --prefix= --since=1":            "--prefix must not be empty",
 			"undo 2 3":                            "takes one REVISION",
+			"undo 3-2":                            "an ascending list",
+			"undo 2-3":                            "revision 3 does not exist yet",
+			"diff --since=1 --flatten":            "--flatten needs --file",
+			"diff --since=1 --file=a":             "--file excludes",
+			"diff --file=" + missing:              missing,
 			"undo 0":                              "must be a positive number",
 			"undo 10m":                            "for a time, use --prefix with --since",
 			"undo 1":                              "revision 1 changed no key",

@@ -99,7 +99,7 @@ func flagsRemain(t *testing.T, program, command string) {
 	require.NoError(t, err)
 	var have [][]string
 	for _, flag := range flagLine.FindAllStringSubmatch(now, -1) {
-		have = append(have, flag[1:])
+		have = append(have, flag[1:], []string{"", flag[2], flag[3]}) // a flag may gain a short form
 	}
 	flags := flagLine.FindAllStringSubmatch(before, -1)
 	require.NotEmpty(t, flags)

@@ -23,6 +23,7 @@ var skipReasons = map[history.Action]string{
 	history.SkipConcurrent: "changed later",
 	history.SkipLease:      "has another lease now",
 	history.SkipLeased:     "has or had a lease",
+	history.SkipMoved:      "was moved here, and its source cannot be restored",
 	history.SkipTooLarge:   "too large for --max-request-bytes",
 }
 
@@ -104,11 +105,9 @@ func (c console) undo(w http.ResponseWriter, r *http.Request) {
 
 func (u *undoer) run(ctx context.Context, past *history.Cluster, ranges []api.Range, revision int64) error {
 	parts, err := history.Find(ctx, past, ranges, revision)
-	for _, part := range parts {
-		u.ofUndo = history.IsUndo(part.Change.Undo)
-		if err := u.plan.AddRevert(ctx, past, part); err != nil {
-			return err
-		}
+	if err == nil && len(parts) > 0 {
+		u.ofUndo = history.IsUndo(history.Newest(parts).Undo)
+		err = u.plan.AddRevert(ctx, past, parts)
 	}
 	if err != nil || u.preview {
 		return err
