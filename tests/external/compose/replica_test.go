@@ -2,7 +2,9 @@ package compose
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -23,6 +25,19 @@ func (e *engine) addsReplica(t *testing.T, client *clientv3.Client) {
 		list, err := client.MemberList(ctx)
 		require.NoError(collect, err)
 		answered := func(m *pb.Member) bool { return m.ID == got.Header.MemberId && m.Name == "replica-1" && m.IsLearner }
-		require.True(collect, slices.ContainsFunc(list.Members, answered), "%x answered; members: %v", got.Header.MemberId, list.Members)
+		if !slices.ContainsFunc(list.Members, answered) {
+			collect.Errorf("%x answered\n%s", got.Header.MemberId, e.describeReplica(ctx, list.Members))
+		}
 	}, healthTimeout, pollPause)
+}
+
+// describeReplica returns the member list, and the end of the replica's log.
+func (e *engine) describeReplica(ctx context.Context, members []*pb.Member) string {
+	var text strings.Builder
+	for _, m := range members {
+		fmt.Fprintf(&text, "member %x %q, learner: %t\n", m.ID, m.Name, m.IsLearner)
+	}
+	log, err := e.run(ctx, slices.Concat(e.compose, []string{"logs", "--no-color", "--tail", "8", "replica-1"})...)
+	fmt.Fprintln(&text, log, err)
+	return text.String()
 }
