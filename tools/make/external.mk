@@ -159,12 +159,10 @@ test-packages: bin/reuse
 	-prepare 'make -s bin/modsum dist PLATFORMS=linux/$$(go env GOARCH); GOWORK=off go -C deploy mod download' \
 	./tests/external/packages
 
-# Building Jaeger takes too long on a fresh machine, so only test-compose checks traces. `make ci` builds the
-# images in an earlier phase, and then sets IMAGES_BUILT.
+# Building Jaeger takes too long on a fresh machine, so only test-compose checks traces.
 ## compose-ci: Run test-compose without Jaeger
 .PHONY: compose-ci
 compose-ci: bin/reuse
 	@docker version >/dev/null 2>&1 || $(call skip,Docker is not available); \
 	$(REUSING_TEST) -with=-test.v -with=-test.skip='Balancers|Update' -with=-compose -with=-jaeger=false \
-	-prepare '[ -n "$${IMAGES_BUILT:-}" ] || { make -s images bin/certs bin/docker-compose; $(THIRD_PARTY_IMAGES) nats haproxy; }' \
-	./tests/external/compose
+	-prepare 'make -s images bin/certs bin/docker-compose; $(THIRD_PARTY_IMAGES) nats haproxy' ./tests/external/compose

@@ -2,13 +2,13 @@
 # Runs the steps of `make ci`, and reports how long each took. bin/reuse leaves out those that have passed on this
 # machine with the same inputs. A step that cannot run here fails, unless CI is set to the empty string.
 #
-# The phases keep compilers away from servers, whose timeouts are real.
+# One step runs at a time, and each builds before it tests, so no compiler starves a server with real timeouts.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export CI=${CI-true}
 
 reports=$PWD/bin/test-reports
-rm -rf "$reports" bin/tests && mkdir -p "$reports"
+rm -rf "$reports" && mkdir -p "$reports"
 export REUSE_REPORT=$reports/steps.txt
 : >"$REUSE_REPORT"
 
@@ -32,23 +32,16 @@ for target in modules lint-go; do check code $target; done
 # One platform that differs in both system and CPU finds most faults; the scheduled workflow compiles for all.
 check code cross-check PLATFORMS=darwin/arm64
 
-phase 'tests that mostly need CPU time'
+phase 'manifests and packages'
 attempt targets manifests-check test-packages
-# Here the quick tests have the race detector. ALL leaves the quick part of each suite to test-suites.
-attempt targets test RACE=1 ALL=1
 
-phase 'building the other tests and the images'
-REUSE=build targets test-race test-suites compose-ci test-clients ALL=1
-sync # writing those files back would stall the containers' disks
+phase 'tests'
+# One make for both targets runs each test once, and the quick ones with the race detector.
+attempt targets test test-all
 
-phase 'tests in real time'
-# These mostly wait for timers. No target needs to build its programs again.
-built=(--old-file={build,test-programs,bin/reuse} IMAGES_BUILT=1)
-targets "${built[@]}" compose-ci test-clients >"$reports/containers.txt" 2>&1 &
-containers=$!
-attempt targets "${built[@]}" test-race test-suites ALL=1
-wait $containers || failed=1
-attempt cat "$reports/containers.txt"
+# Docker's containers together may get no more CPU time than one busy thread of the host, so they run alone.
+phase 'other clients, and containers'
+attempt targets test-clients compose-ci
 
 phase "the slowest steps, with their wall and CPU time in seconds; $REUSE_REPORT has all"
 grep -v '^reused' "$REUSE_REPORT" | sort -k2,2nr | sed -n -e 's|github.com/holdfastdb/holdfast/||' -e '1,20s/^/  /p' || true

@@ -12,11 +12,8 @@
 //
 // All test binaries are linked before the first one runs, so that no compiler starves a server with real timeouts.
 //
-// These environment variables apply:
-//
-//	REUSE=off     run every step
-//	REUSE=build   prepare and link the tests that would run, but do not run them
-//	REUSE_REPORT  a file to which each step adds a line with its result, wall time, CPU time and name
+// REUSE=off in the environment runs every step. If REUSE_REPORT names a file, each step adds a line to it with its
+// result, wall time, CPU time and name.
 package main
 
 import (
@@ -47,8 +44,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return errors.New("the first argument must be test or check")
 	}
 	mode := os.Getenv("REUSE")
-	if mode != "" && mode != "off" && mode != "build" {
-		return fmt.Errorf("REUSE must be off, build or empty, not %q", mode)
+	if mode != "" && mode != "off" {
+		return fmt.Errorf("REUSE must be off or empty, not %q", mode)
 	}
 	files, err := readCheckout(ctx)
 	if err != nil {
@@ -62,7 +59,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if args[0] == "check" {
 		return check(ctx, args[1:], passes, report)
 	}
-	tests := &goTests{passes: passes, report: report, buildOnly: mode == "build"}
+	tests := &goTests{passes: passes, report: report}
 	return tests.run(ctx, args[1:])
 }
 

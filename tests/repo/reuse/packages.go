@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -69,16 +68,6 @@ func listTests(ctx context.Context, files *checkout, buildFlags, patterns []stri
 		packages = append(packages, &testPackage{importPath: p.ImportPath, dir: p.Dir, built: built})
 	}
 	return packages, nil
-}
-
-// binariesDir returns the directory for the test binaries of these packages. A later run finds them there.
-func binariesDir(files *checkout, buildFlags []string, packages []*testPackage) string {
-	hash := sha256.New()
-	fmt.Fprintln(hash, buildFlags)
-	for _, p := range packages {
-		fmt.Fprintln(hash, p.importPath)
-	}
-	return filepath.Join(files.root, "bin", "tests", fmt.Sprintf("%.6x", hash.Sum(nil)))
 }
 
 // link builds the test binaries below dir.

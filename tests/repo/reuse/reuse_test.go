@@ -165,9 +165,6 @@ func TestOnlyAPassIsReused(t *testing.T) {
 		require.ErrorContains(t, run(t.Context(), []string{"test", "./flaky"}, &out), "1 of 1 packages failed")
 		require.Contains(t, out.String(), "the reason")
 	}
-	t.Setenv("REUSE", "build")
-	requireRuns(t, "", "test", "./flaky")
-	t.Setenv("REUSE", "")
 	requireRuns(t, "flaky", "test", "./flaky")
 
 	t.Setenv("BROKEN", "1")

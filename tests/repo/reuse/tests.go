@@ -16,9 +16,8 @@ import (
 
 // goTests runs the tests of some packages, each as a step.
 type goTests struct {
-	passes    *passes
-	report    *report
-	buildOnly bool
+	passes *passes
+	report *report
 
 	buildFlags, testFlags []string
 	prepare               string
@@ -66,7 +65,7 @@ func (g *goTests) run(ctx context.Context, args []string) error {
 	for _, p := range packages {
 		if !g.passes.has(g.key(p)) {
 			due = append(due, p)
-		} else if !g.buildOnly {
+		} else {
 			err = errors.Join(err, g.report.reused(p.importPath))
 		}
 	}
@@ -81,11 +80,18 @@ func (g *goTests) run(ctx context.Context, args []string) error {
 			return fmt.Errorf("%s: %w", g.prepare, err)
 		}
 	}
-	dir := binariesDir(g.passes.files, g.buildFlags, due)
-	if err := link(ctx, dir, g.buildFlags, due, g.report.out); err != nil || g.buildOnly {
+	bin := filepath.Join(g.passes.files.root, "bin")
+	if err := os.MkdirAll(bin, 0o755); err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp(bin, "tests-")
+	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	if err := link(ctx, dir, g.buildFlags, due, g.report.out); err != nil {
+		return err
+	}
 	return g.runAll(ctx, due)
 }
 
