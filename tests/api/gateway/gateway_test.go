@@ -47,6 +47,8 @@ func compare(t *testing.T, options framework.Options, script func(*client, *fram
 	record := func(cluster *framework.Cluster) string {
 		defer cluster.Stop(t)
 		c := newClient(t, cluster)
+		// The client may keep a spare connection on which it has sent nothing. etcd does not exit while one is open.
+		defer c.http.CloseIdleConnections()
 		script(c, cluster)
 		return strings.Join(c.seen, "\n")
 	}

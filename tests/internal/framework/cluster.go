@@ -134,8 +134,6 @@ type Cluster struct {
 	layout      runner.Layout
 	// saysReady is true if readiness requires the ready line, not just a response from /health.
 	saysReady bool
-	// isEtcd is true if the processes are etcd's.
-	isEtcd bool
 	// via is Options.Via, kept for members that are added later.
 	via   func(tb testing.TB, name string, port int) int
 	mu    sync.Mutex
@@ -186,14 +184,11 @@ func (c *Cluster) waitReady(ctx context.Context, tb testing.TB, name string) {
 	}
 }
 
-// Stop stops all processes with SIGTERM and fails the test if one has to be killed. The exception is
-// etcd, which waits without end for a connection on which a client has sent nothing. Stop is idempotent.
+// Stop stops all processes with SIGTERM and fails the test if one has to be killed. It is
+// idempotent.
 func (c *Cluster) Stop(tb testing.TB) {
 	tb.Helper()
-	switch err := c.run.Stop(context.WithoutCancel(tb.Context())); {
-	case err != nil && c.isEtcd:
-		tb.Logf("%s: %v", c.Name, err)
-	case err != nil:
+	if err := c.run.Stop(context.WithoutCancel(tb.Context())); err != nil {
 		tb.Errorf("%s: %v", c.Name, err)
 	}
 }

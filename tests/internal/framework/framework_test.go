@@ -1,9 +1,7 @@
 package framework_test
 
 import (
-	"net"
 	"os"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -34,18 +32,4 @@ func TestKillAndStartAgain(t *testing.T) {
 	code, body := framework.Get(t, c.Endpoints()[0]+"/health")
 	require.Equal(t, 200, code)
 	require.Contains(t, body, `"true"`)
-}
-
-// An HTTP client may keep a spare connection on which it has sent nothing, and etcd does not exit while one is open.
-func TestEtcdStopsDespiteASilentConnection(t *testing.T) {
-	c := framework.Etcd(t, framework.Options{})
-	silent, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimPrefix(c.Endpoints()[0], "http://"))
-	require.NoError(t, err)
-	defer silent.Close()
-	// etcd accepts connections in order, so it has the silent one once it answers on a later one.
-	_, stderr, err := c.Etcdctl(t, "get", "a")
-	require.NoError(t, err, stderr)
-
-	c.Stop(t)
-	require.Empty(t, c.Running())
 }

@@ -112,7 +112,7 @@ func members(tb testing.TB, runtime, program string, count int, args []string, o
 	ports, via := runner.PortPlan{}, map[string]int{}
 	c := &Cluster{
 		Name: runtime, Data: data, Ports: ports, Credentials: options.credentials(tb),
-		saysReady: program == standaloneProgram, isEtcd: program == "etcd", via: options.via, reached: via,
+		saysReady: program == standaloneProgram, via: options.via, reached: via,
 	}
 	if c.Credentials != nil {
 		args = append(c.Credentials.Flags(), args...)
