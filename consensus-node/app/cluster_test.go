@@ -29,13 +29,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 func TestMain(m *testing.M) {
 	if how := os.Getenv(diskChildEnv); how != "" {
 		os.Exit(diskChild(how))
 	}
-	simulateHost()
+	hosttest.Install(100 * time.Microsecond) // followers then learn of a commit after the leader
 	testutil.MainWithoutLeaks(m)
 }
 
@@ -81,7 +82,7 @@ func readyCluster(t *testing.T, args ...string) ([]*member3, []net.Listener) {
 	t.Helper()
 	listeners, cluster := make([]net.Listener, 3), make([]string, 3)
 	for i := range listeners {
-		listeners[i] = listen(t, ownHost()+":0")
+		listeners[i] = hosttest.Listen(t, ownHost()+":0")
 		cluster[i] = fmt.Sprintf("n%d=http://%s", i+1, listeners[i].Addr())
 	}
 	members := make([]*member3, 3)
@@ -329,7 +330,7 @@ func TestThreeNodesOutliveTheirLeader(t *testing.T) {
 		for i := range 5 {
 			put(t, members, fmt.Sprintf("without-%d", i))
 		}
-		first.start(listen(t, first.address))
+		first.start(hosttest.Listen(t, first.address))
 		last := put(t, members, "after")
 		equalHashes(t, members, last)
 	})

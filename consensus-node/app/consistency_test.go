@@ -20,6 +20,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 // falsify changes the value of a key in the database of a stopped node, as valid bbolt pages.
@@ -81,7 +82,7 @@ func TestTheMemberThatDiffersIsNamed(t *testing.T) {
 		require.Eventually(t, compared, 20*time.Second, 50*time.Millisecond, "a member that is down is passed over")
 		require.Empty(t, leader.node.machine.Alarms())
 
-		wrong.start(listen(t, wrong.address))
+		wrong.start(hosttest.Listen(t, wrong.address))
 		require.Eventually(t, func() bool { return compared() && len(leader.node.machine.Alarms()) > 0 }, 20*time.Second, 50*time.Millisecond)
 		require.Equal(t, []*pb.AlarmMember{{MemberID: wrong.node.memberID, Alarm: pb.AlarmType_CORRUPT}},
 			leader.node.machine.Alarms().Get(pb.AlarmType_NONE))
@@ -90,27 +91,30 @@ func TestTheMemberThatDiffersIsNamed(t *testing.T) {
 
 // A write under the alarm is refused before it costs an entry of the log.
 func TestABarredWriteIsNotProposed(t *testing.T) {
-	t.Parallel()
-	node := runNode(t, testConfig(t, t.TempDir()))
-	require.Eventually(t, node.Listed, 20*time.Second, 5*time.Millisecond) // from here on the node writes nothing by itself
-	c := newCaller(t, node.direct)
-	alarm := func(action pb.AlarmRequest_AlarmAction) {
-		request := &pb.AlarmRequest{Action: action, MemberID: 5, Alarm: pb.AlarmType_CORRUPT}
-		read[pb.AlarmResponse](t, c.do(call(t, consensusv1.Method_METHOD_ALARM, request))[0])
-	}
-	alarm(pb.AlarmRequest_ACTIVATE)
-	before := node.raft.Status().Commit
-	for method, request := range map[consensusv1.Method]proto.Message{
-		consensusv1.Method_METHOD_PUT:          &pb.PutRequest{Key: []byte("k")},
-		consensusv1.Method_METHOD_LEASE_REVOKE: &pb.LeaseRevokeRequest{ID: 1},
-	} {
-		answer := c.do(call(t, method, request))[0]
-		require.Equal(t, rpctypes.ErrGRPCCorrupt.Error(), status.Error(codes.Code(answer.GetCode()), answer.GetMessage()).Error())
-		require.False(t, answer.GetNotProposed(), "no other node may be asked")
-	}
-	require.Equal(t, before, node.raft.Status().Commit)
-	alarm(pb.AlarmRequest_DEACTIVATE)
-	read[pb.PutResponse](t, c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}))[0])
+	testutil.Simulate(t, func(t *testing.T) {
+		node := runNode(t, testConfig(t, t.TempDir()))
+		// Once it is listed, the node writes nothing by itself.
+		require.Eventually(t, node.Listed, 20*time.Second, 5*time.Millisecond)
+		c := newCaller(t, node.direct)
+		alarm := func(action pb.AlarmRequest_AlarmAction) {
+			request := &pb.AlarmRequest{Action: action, MemberID: 5, Alarm: pb.AlarmType_CORRUPT}
+			read[pb.AlarmResponse](t, c.do(call(t, consensusv1.Method_METHOD_ALARM, request))[0])
+		}
+		alarm(pb.AlarmRequest_ACTIVATE)
+		before := node.raft.Status().Commit
+		for method, request := range map[consensusv1.Method]proto.Message{
+			consensusv1.Method_METHOD_PUT:          &pb.PutRequest{Key: []byte("k")},
+			consensusv1.Method_METHOD_LEASE_REVOKE: &pb.LeaseRevokeRequest{ID: 1},
+		} {
+			answer := c.do(call(t, method, request))[0]
+			require.Equal(t, rpctypes.ErrGRPCCorrupt.Error(),
+				status.Error(codes.Code(answer.GetCode()), answer.GetMessage()).Error())
+			require.False(t, answer.GetNotProposed(), "no other node may be asked")
+		}
+		require.Equal(t, before, node.raft.Status().Commit)
+		alarm(pb.AlarmRequest_DEACTIVATE)
+		read[pb.PutResponse](t, c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}))[0])
+	})
 }
 
 // The same is found at a compaction, by all members' hashes at the compacted revision.
@@ -118,7 +122,7 @@ func TestTheCompactHashesDiffer(t *testing.T) {
 	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		wrong := differing(t, members)
-		wrong.start(listen(t, wrong.address))
+		wrong.start(hosttest.Listen(t, wrong.address))
 		revision := put(t, members, "m")
 		compact(t, members, revision)
 		require.Eventually(t, func() bool {

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 // srvRecords is a DNS zone, example.test, with the SRV records of one service.
@@ -50,30 +52,32 @@ func TestDiscoveryThroughDNS(t *testing.T) {
 
 	for i, m := range members {
 		require.NoError(t, discover(i, t.TempDir(), addresses...))
-		m.start(listen(t, m.address))
+		m.start(hosttest.Listen(t, m.address))
 	}
 	equalHashes(t, members, put(t, members, "first"))
 	awaitNames(t, members)
 
 	require.NoError(t, members[0].stop())
 	require.NoError(t, discover(0, members[0].cfg.DataDir), "a restart needs no records")
-	members[0].start(listen(t, members[0].address))
+	members[0].start(hosttest.Listen(t, members[0].address))
 	equalHashes(t, members, put(t, members, "second"))
 }
 
 func TestDiscoveryFlags(t *testing.T) {
-	t.Parallel()
-	finish := func(dir string, args ...string) error {
-		cfg, set := NewConfig(), config.NewSet(Program)
-		cfg.DeclareMember(set)
-		_, err := set.Parse(config.Source{Args: append(args, "--data-dir="+dir)})
-		require.NoError(t, err)
-		return cfg.Finish()
-	}
-	dir, v2 := t.TempDir(), "--discovery=http://127.0.0.1:1/token"
-	require.ErrorContains(t, finish(dir, "--discovery-srv=example.test", "--initial-cluster=default=http://127.0.0.1:1"), "set only one of")
-	require.ErrorContains(t, finish(dir, "--discovery-token=t"), "must be set together")
-	require.ErrorContains(t, finish(dir, v2), "--discovery is refused")
-	runNode(t, testConfig(t, dir)).stop()
-	require.NoError(t, finish(dir, v2), "a member with data does not need it")
+	testutil.Simulate(t, func(t *testing.T) {
+		finish := func(dir string, args ...string) error {
+			cfg, set := NewConfig(), config.NewSet(Program)
+			cfg.DeclareMember(set)
+			_, err := set.Parse(config.Source{Args: append(args, "--data-dir="+dir)})
+			require.NoError(t, err)
+			return cfg.Finish()
+		}
+		dir, v2 := t.TempDir(), "--discovery=http://127.0.0.1:1/token"
+		require.ErrorContains(t, finish(dir, "--discovery-srv=example.test", "--initial-cluster=default=http://127.0.0.1:1"),
+			"set only one of")
+		require.ErrorContains(t, finish(dir, "--discovery-token=t"), "must be set together")
+		require.ErrorContains(t, finish(dir, v2), "--discovery is refused")
+		runNode(t, testConfig(t, dir)).stop()
+		require.NoError(t, finish(dir, v2), "a member with data does not need it")
+	})
 }

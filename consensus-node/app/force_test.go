@@ -23,6 +23,7 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 // putUncommitted cuts a leader off, appends a put to its log and returns the entry's index.
@@ -77,7 +78,7 @@ func TestForceNewCluster(t *testing.T) {
 		var lineages []uint64
 		for range 2 { // again is no harm
 			leader.cfg.ForceNewCluster = true
-			leader.start(listen(t, leader.address))
+			leader.start(hosttest.Listen(t, leader.address))
 			require.Equal(t, leader, leaderOf(t, forced))
 			list := read[pb.MemberListResponse](t, askLeader(t, forced, call(t, consensusv1.Method_METHOD_MEMBER_LIST, &pb.MemberListRequest{Linearizable: true})))
 			require.Len(t, list.GetMembers(), 1)
@@ -111,7 +112,7 @@ func TestForceNewCluster(t *testing.T) {
 		// Without the flag the member accepts writes and the cluster grows again. A former member
 		// learns that it was removed.
 		leader.cfg.ForceNewCluster = false
-		leader.start(listen(t, leader.address))
+		leader.start(hosttest.Listen(t, leader.address))
 		put(t, forced, "after")
 		added, _ := joiner(t, forced, "n4", false)
 		added.join()
@@ -119,7 +120,7 @@ func TestForceNewCluster(t *testing.T) {
 		equalHashes(t, forced, put(t, forced, "both"))
 		for _, m := range members {
 			if m != leader {
-				m.start(listen(t, m.address))
+				m.start(hosttest.Listen(t, m.address))
 				require.Equal(t, failure.ExitRemoved, failure.ExitCode(m.awaitEnd()))
 			}
 		}
@@ -143,7 +144,7 @@ func TestForceNewClusterLeftInPlace(t *testing.T) {
 			func(grown []*member3) {
 				alone.cfg.ForceNewCluster = false
 				for _, m := range grown {
-					m.start(listen(t, m.address))
+					m.start(hosttest.Listen(t, m.address))
 				}
 				equalHashes(t, grown, put(t, grown, "all"))
 				for _, m := range grown {
@@ -153,7 +154,7 @@ func TestForceNewClusterLeftInPlace(t *testing.T) {
 			},
 			func([]*member3) { require.NoError(t, os.Remove(alone.cfg.dir().ForcedPath())) },
 		} {
-			alone.start(listen(t, alone.address))
+			alone.start(hosttest.Listen(t, alone.address))
 			put(t, forced, "forced")
 			added, _ := joiner(t, forced, fmt.Sprintf("new%d", i), false)
 			added.join()
@@ -172,7 +173,7 @@ func TestForceNewClusterLeftInPlace(t *testing.T) {
 			require.Less(t, meta.Index, uncommitted, "the member may return to its cluster")
 			again(grown)
 		}
-		alone.start(listen(t, alone.address))
+		alone.start(hosttest.Listen(t, alone.address))
 		put(t, forced, "alone again")
 	})
 }
@@ -195,7 +196,7 @@ func TestForceNewClusterWaitsForAnElection(t *testing.T) {
 		refused := make(chan error, 1)
 		go func() { refused <- join(t.Context()) }()
 		for _, m := range members[1:] {
-			m.start(listen(t, m.address))
+			m.start(hosttest.Listen(t, m.address))
 		}
 		require.ErrorContains(t, <-refused, "and they have a leader")
 
@@ -222,7 +223,7 @@ func TestForceNewClusterOfALearnerAndOfNobody(t *testing.T) {
 			require.NoError(t, m.stop())
 		}
 		learner.cfg.ForceNewCluster = true
-		learner.start(listen(t, learner.address))
+		learner.start(hosttest.Listen(t, learner.address))
 		require.Greater(t, put(t, []*member3{learner}, "b"), last)
 
 		fresh := testConfig(t, t.TempDir(), "--force-new-cluster")
@@ -249,7 +250,7 @@ func TestForceNewClusterKeepsTheHistory(t *testing.T) {
 				require.NoError(t, m.stop())
 			}
 			forced.cfg.ForceNewCluster = true
-			forced.start(listen(t, forced.address))
+			forced.start(hosttest.Listen(t, forced.address))
 			require.Equal(t, last+1, put(t, []*member3{forced}, "b"))
 		})
 	})
@@ -289,7 +290,7 @@ func TestAnInterruptedForceMustBeCompleted(t *testing.T) {
 		_, err = Open(forced.cfg, discarding())
 		require.ErrorContains(t, err, "--force-new-cluster was interrupted")
 		for _, forced.cfg.ForceNewCluster = range []bool{true, false} {
-			forced.start(listen(t, forced.address))
+			forced.start(hosttest.Listen(t, forced.address))
 			require.Greater(t, put(t, []*member3{forced}, "b"), last+restore.DefaultBump)
 			require.NoError(t, forced.stop())
 		}

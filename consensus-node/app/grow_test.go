@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 // askLeader makes a call at the current leader, and retries it while the answer says that it was not proposed.
@@ -59,7 +60,7 @@ func joiner(t *testing.T, members []*member3, name string, learner bool) (*membe
 // newcomer is a member that knows of the running ones and that they do not know of.
 func newcomer(t *testing.T, members []*member3, name string) *member3 {
 	t.Helper()
-	listener := listen(t, ownHost()+":0")
+	listener := hosttest.Listen(t, ownHost()+":0")
 	url := "http://" + listener.Addr().String()
 	cluster := []string{name + "=" + url}
 	for _, m := range members {
@@ -80,7 +81,7 @@ func (m *member3) join() {
 	m.t.Helper()
 	require.NoError(m.t, Join(m.t.Context(), m.cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
 	require.Equal(m.t, []string{m.address}, m.cfg.AdvertisePeerURLs.HostPorts(), "as it was added")
-	m.start(listen(m.t, m.address))
+	m.start(hosttest.Listen(m.t, m.address))
 }
 
 // awaitEnd waits until the node ends by itself and gives its error.
@@ -108,7 +109,7 @@ func (m *member3) staysOut() {
 		return
 	}
 	require.NoError(m.t, node.Close())
-	m.start(listen(m.t, m.address))
+	m.start(hosttest.Listen(m.t, m.address))
 	require.Equal(m.t, failure.ExitRemoved, failure.ExitCode(m.awaitEnd()))
 }
 
@@ -210,7 +211,7 @@ func TestAMemberThatMissedItsRemovalIsNotified(t *testing.T) {
 		require.NoError(t, away.stop())
 		change[pb.MemberRemoveResponse](t, rest, call(t, consensusv1.Method_METHOD_MEMBER_REMOVE, &pb.MemberRemoveRequest{ID: id}))
 		for range 2 {
-			away.start(listen(t, away.address))
+			away.start(hosttest.Listen(t, away.address))
 			require.Equal(t, failure.ExitRemoved, failure.ExitCode(away.awaitEnd()))
 		}
 		put(t, rest, "b")
@@ -250,7 +251,7 @@ func TestAMemberThatWasAwayFindsTheNewOnes(t *testing.T) {
 			require.Equal(t, failure.ExitRemoved, failure.ExitCode(gone.awaitEnd()))
 			now = now[1:]
 		}
-		away.start(listen(t, away.address))
+		away.start(hosttest.Listen(t, away.address))
 		now = append(now, away)
 		equalHashes(t, now, put(t, now, "b"))
 	})
@@ -373,7 +374,7 @@ func TestAJoinedMemberThatHeardNothing(t *testing.T) {
 		m.join()
 		require.Eventually(t, m.node.Listed, 20*time.Second, 5*time.Millisecond)
 		require.NoError(t, m.stop())
-		m.start(listen(t, m.address))
+		m.start(hosttest.Listen(t, m.address))
 		equalHashes(t, append(members, m), put(t, members, "b"))
 		require.True(t, m.node.raft.Status().Learner)
 

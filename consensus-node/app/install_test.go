@@ -23,6 +23,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 // shortLogs make members that were away for a moment need a snapshot.
@@ -110,7 +111,7 @@ func TestKilledDuringAnInstall(t *testing.T) {
 				})
 				return errKilled
 			}
-			away.start(listen(t, away.address))
+			away.start(hosttest.Listen(t, away.address))
 			select {
 			case <-reached:
 			case <-time.After(time.Minute):
@@ -136,7 +137,7 @@ func TestKilledDuringAnInstall(t *testing.T) {
 			require.NoError(t, err)
 			require.Empty(t, left)
 
-			away.start(listen(t, away.address))
+			away.start(hosttest.Listen(t, away.address))
 			equalHashes(t, members, put(t, members, "after-"+string(step)))
 		}
 	})
@@ -219,7 +220,7 @@ func TestAMemberThatCatchesUpServesNoReads(t *testing.T) {
 		}
 		cutLogs(t, others) // otherwise the member may catch up from the log, which has no rate limit
 		revision := put(t, others, "after")
-		away.start(listen(t, away.address))
+		away.start(hosttest.Listen(t, away.address))
 		c, refused := newCaller(t, away.calls), 0
 		ask := func(serializable bool) bool {
 			request := &pb.RangeRequest{Key: []byte("after"), Serializable: serializable}
@@ -261,7 +262,7 @@ func TestAMemberThatIsLeftAloneServesWhatItHas(t *testing.T) {
 		equalHashes(t, members, 2)
 		awaitNames(t, members)
 		require.NoError(t, alone.stop())
-		alone.start(listen(t, alone.address))
+		alone.start(hosttest.Listen(t, alone.address))
 		require.Eventually(t, alone.node.machine.Joined, 20*time.Second, time.Millisecond)
 		cutOff(alone, others)
 		request := &pb.RangeRequest{Key: []byte("a"), Serializable: true}
@@ -278,57 +279,59 @@ func TestAMemberThatIsLeftAloneServesWhatItHas(t *testing.T) {
 
 // A snapshot that differs from the announced one is rejected before the log gets a snapshot record.
 func TestAnotherSnapshotIsRefused(t *testing.T) {
-	t.Parallel()
-	node := runNode(t, testConfig(t, t.TempDir()))
-	dbSnapshot, err := node.machine.DBSnapshot(t.Context())
-	require.NoError(t, err)
-	path := filepath.Join(t.TempDir(), "image")
-	f, err := os.Create(filepath.Clean(path))
-	require.NoError(t, err)
-	_, err = dbSnapshot.WriteTo(f)
-	require.NoError(t, err)
-	require.NoError(t, errors.Join(f.Close(), dbSnapshot.Close()))
-	require.NoError(t, peers.CheckSnapshot(dbSnapshot.Metadata(), path))
-	for says, change := range map[string]func(*raftpb.SnapshotMetadata){
-		"announced as of index": func(m *raftpb.SnapshotMetadata) { m.Index = new(m.GetIndex() + 1) },
-		"in term":               func(m *raftpb.SnapshotMetadata) { m.Term = new(m.GetTerm() + 1) },
-		"membership":            func(m *raftpb.SnapshotMetadata) { m.ConfState = &raftpb.ConfState{Voters: []uint64{1}} },
-	} {
-		changed := proto.Clone(dbSnapshot.Metadata()).(*raftpb.SnapshotMetadata)
-		change(changed)
-		m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: changed}}
-		err := peers.Receiver{Node: node.raft}.ReceiveSnapshot(t.Context(), m, path)
-		require.ErrorIs(t, err, raftnode.ErrSnapshotRefused)
-		require.ErrorContains(t, err, says)
-	}
-	require.NoError(t, os.WriteFile(path, []byte(strings.Repeat("x", 1<<16)), 0o600))
-	require.ErrorContains(t, peers.CheckSnapshot(dbSnapshot.Metadata(), path), "cannot be read")
+	testutil.Simulate(t, func(t *testing.T) {
+		node := runNode(t, testConfig(t, t.TempDir()))
+		dbSnapshot, err := node.machine.DBSnapshot(t.Context())
+		require.NoError(t, err)
+		path := filepath.Join(t.TempDir(), "image")
+		f, err := os.Create(filepath.Clean(path))
+		require.NoError(t, err)
+		_, err = dbSnapshot.WriteTo(f)
+		require.NoError(t, err)
+		require.NoError(t, errors.Join(f.Close(), dbSnapshot.Close()))
+		require.NoError(t, peers.CheckSnapshot(dbSnapshot.Metadata(), path))
+		for says, change := range map[string]func(*raftpb.SnapshotMetadata){
+			"announced as of index": func(m *raftpb.SnapshotMetadata) { m.Index = new(m.GetIndex() + 1) },
+			"in term":               func(m *raftpb.SnapshotMetadata) { m.Term = new(m.GetTerm() + 1) },
+			"membership":            func(m *raftpb.SnapshotMetadata) { m.ConfState = &raftpb.ConfState{Voters: []uint64{1}} },
+		} {
+			changed := proto.Clone(dbSnapshot.Metadata()).(*raftpb.SnapshotMetadata)
+			change(changed)
+			m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: changed}}
+			err := peers.Receiver{Node: node.raft}.ReceiveSnapshot(t.Context(), m, path)
+			require.ErrorIs(t, err, raftnode.ErrSnapshotRefused)
+			require.ErrorContains(t, err, says)
+		}
+		require.NoError(t, os.WriteFile(path, []byte(strings.Repeat("x", 1<<16)), 0o600))
+		require.ErrorContains(t, peers.CheckSnapshot(dbSnapshot.Metadata(), path), "cannot be read")
+	})
 }
 
 // Old segments of the log go while writes go on, so the log takes as much space as its newest entries need.
 func TestLogOnDiskIsBounded(t *testing.T) {
-	t.Parallel()
-	cfg := testConfig(t, t.TempDir(), "--snapshot-count=20", "--snapshot-catchup-entries=10")
-	node := runNode(t, cfg)
-	c := newCaller(t, node.direct)
-	const values, size = 160, 100 << 10
-	for i := range values {
-		request := &pb.PutRequest{Key: fmt.Appendf(nil, "k%d", i%4), Value: make([]byte, size)}
-		read[pb.PutResponse](t, c.do(call(t, consensusv1.Method_METHOD_PUT, request))[0])
-	}
-	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		bytes := int64(0)
-		files, err := os.ReadDir(cfg.dir().LogDir())
-		require.NoError(c, err)
-		for _, f := range files {
-			info, err := f.Info()
-			if err == nil { // it may just go
-				bytes += info.Size()
-			}
+	testutil.Simulate(t, func(t *testing.T) {
+		cfg := testConfig(t, t.TempDir(), "--snapshot-count=20", "--snapshot-catchup-entries=10")
+		node := runNode(t, cfg)
+		c := newCaller(t, node.direct)
+		const values, size = 160, 100 << 10
+		for i := range values {
+			request := &pb.PutRequest{Key: fmt.Appendf(nil, "k%d", i%4), Value: make([]byte, size)}
+			read[pb.PutResponse](t, c.do(call(t, consensusv1.Method_METHOD_PUT, request))[0])
 		}
-		// 30 entries of 100 KiB, in segments of 1 MiB, one of them begun and one spare.
-		require.LessOrEqual(c, bytes, int64(7<<20), "of %d written", values*size)
-	}, 20*time.Second, 50*time.Millisecond)
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			bytes := int64(0)
+			files, err := os.ReadDir(cfg.dir().LogDir())
+			require.NoError(c, err)
+			for _, f := range files {
+				info, err := f.Info()
+				if err == nil { // it may just go
+					bytes += info.Size()
+				}
+			}
+			// 30 entries of 100 KiB, in segments of 1 MiB, one of them begun and one spare.
+			require.LessOrEqual(c, bytes, int64(7<<20), "of %d written", values*size)
+		}, 20*time.Second, 50*time.Millisecond)
+	})
 }
 
 // A rate too low for a snapshot to make progress is rejected with a one-line error.

@@ -14,30 +14,33 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // From any kill point of the installation of a snapshot, state is the old one or the snapshot's, never a mixture; and where log and
 // database do not belong together, the node says so and does not start.
 func TestAnInstallationIsRecoveredFrom(t *testing.T) {
-	t.Parallel()
 	source := testConfig(t, t.TempDir())
 	fill := func(value string) (dbSnapshot []byte, record wal.SnapshotRecord) {
-		node := runNode(t, source)
-		c := newCaller(t, node.direct)
-		for i := range 20 {
-			request := &pb.PutRequest{Key: []byte{'a' + byte(i)}, Value: []byte(value)}
-			read[pb.PutResponse](t, c.do(call(t, consensusv1.Method_METHOD_PUT, request))[0])
-		}
-		require.NoError(t, node.disk.Store.Flush(t.Context()))
-		opened, err := node.disk.Store.DBSnapshot(t.Context())
-		require.NoError(t, err)
-		var data bytes.Buffer
-		_, err = opened.WriteTo(&data)
-		require.NoError(t, err)
-		record = wal.SnapshotRecord{Index: opened.Index, Term: opened.Term, ConfState: opened.ConfState}
-		opened.Close()
-		node.stop()
-		return data.Bytes(), record
+		testutil.Simulate(t, func(t *testing.T) {
+			node := runNode(t, source)
+			c := newCaller(t, node.direct)
+			for i := range 20 {
+				request := &pb.PutRequest{Key: []byte{'a' + byte(i)}, Value: []byte(value)}
+				read[pb.PutResponse](t, c.do(call(t, consensusv1.Method_METHOD_PUT, request))[0])
+			}
+			require.NoError(t, node.disk.Store.Flush(t.Context()))
+			opened, err := node.disk.Store.DBSnapshot(t.Context())
+			require.NoError(t, err)
+			var data bytes.Buffer
+			_, err = opened.WriteTo(&data)
+			require.NoError(t, err)
+			record = wal.SnapshotRecord{Index: opened.Index, Term: opened.Term, ConfState: opened.ConfState}
+			opened.Close()
+			node.stop()
+			dbSnapshot = data.Bytes()
+		})
+		return dbSnapshot, record
 	}
 	fill("old")
 	early := t.TempDir()
@@ -83,29 +86,31 @@ func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 		"a database beyond the log, no mark": {[]func(*testing.T, *Config){renamed}, 0, "the database is ahead of the log"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			cfg := testConfig(t, t.TempDir())
-			require.NoError(t, os.CopyFS(cfg.DataDir, os.DirFS(early)))
-			for _, step := range c.leave {
-				step(t, cfg)
-			}
-			opened, err := Open(cfg, discarding())
-			if c.says != "" {
-				require.ErrorContains(t, err, c.says)
-				require.ErrorContains(t, err, "remove this member and add it again")
-				require.Equal(t, failure.ExitStorage, failure.ExitCode(err))
-				return
-			}
-			require.NoError(t, err)
-			text, index := nodeText(t, opened)
-			require.Equal(t, c.index, index)
-			require.Equal(t, replay(t, seen, index).text(t), text)
-			require.NoError(t, opened.Close())
-			node := runNode(t, cfg)
-			read[pb.PutResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}))[0])
-			names, err := filepath.Glob(filepath.Join(cfg.dir().SnapDir(), "incoming-*"))
-			require.NoError(t, err)
-			require.Empty(t, names)
+			testutil.Simulate(t, func(t *testing.T) {
+				cfg := testConfig(t, t.TempDir())
+				require.NoError(t, os.CopyFS(cfg.DataDir, os.DirFS(early)))
+				for _, step := range c.leave {
+					step(t, cfg)
+				}
+				opened, err := Open(cfg, discarding())
+				if c.says != "" {
+					require.ErrorContains(t, err, c.says)
+					require.ErrorContains(t, err, "remove this member and add it again")
+					require.Equal(t, failure.ExitStorage, failure.ExitCode(err))
+					return
+				}
+				require.NoError(t, err)
+				text, index := nodeText(t, opened)
+				require.Equal(t, c.index, index)
+				require.Equal(t, replay(t, seen, index).text(t), text)
+				require.NoError(t, opened.Close())
+				node := runNode(t, cfg)
+				read[pb.PutResponse](t, newCaller(t, node.direct).one(consensusv1.Method_METHOD_PUT,
+					&pb.PutRequest{Key: []byte("k")}))
+				names, err := filepath.Glob(filepath.Join(cfg.dir().SnapDir(), "incoming-*"))
+				require.NoError(t, err)
+				require.Empty(t, names)
+			})
 		})
 	}
 }

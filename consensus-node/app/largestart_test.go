@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // damagedWhileStopped returns the configuration of a stopped node that has an index file, and values that a disk has changed.
@@ -38,20 +39,22 @@ func damagedWhileStopped(t *testing.T) *Config {
 }
 
 func TestALargeDatabaseIsCheckedBeforeANewClusterIsForced(t *testing.T) {
-	t.Parallel()
-	cfg := damagedWhileStopped(t)
-	cfg.ForceNewCluster = true
-	_, err := Open(cfg, discarding())
-	require.ErrorContains(t, err, "changed on disk")
+	testutil.Simulate(t, func(t *testing.T) {
+		cfg := damagedWhileStopped(t)
+		cfg.ForceNewCluster = true
+		_, err := Open(cfg, discarding())
+		require.ErrorContains(t, err, "changed on disk")
+	})
 }
 
 func TestALargeDatabaseIsCheckedAfterTheStart(t *testing.T) {
-	t.Parallel()
-	n, err := Open(damagedWhileStopped(t), discarding())
-	require.NoError(t, err)
-	require.EqualValues(t, 20, n.views.Keys().Keys())
-	require.NoError(t, n.disk.Store.Damage())
-	require.NoError(t, background.VerifySkipped(t.Context(), n.disk.Store, n.log))
-	require.ErrorContains(t, n.disk.Store.Damage(), "changed on disk")
-	require.NoError(t, n.Close())
+	testutil.Simulate(t, func(t *testing.T) {
+		n, err := Open(damagedWhileStopped(t), discarding())
+		require.NoError(t, err)
+		require.EqualValues(t, 20, n.views.Keys().Keys())
+		require.NoError(t, n.disk.Store.Damage())
+		require.NoError(t, background.VerifySkipped(t.Context(), n.disk.Store, n.log))
+		require.ErrorContains(t, n.disk.Store.Damage(), "changed on disk")
+		require.NoError(t, n.Close())
+	})
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 // testConfig is a node of one member on a free port, with its data in dir.
@@ -56,7 +57,7 @@ func runNode(t *testing.T, cfg *Config) *running {
 	require.NoError(t, err)
 	inProcess := inprocess.New(Program)
 	n.RegisterConsensus(inProcess)
-	listener := listen(t, "127.0.0.1:0")
+	listener := hosttest.Listen(t, "127.0.0.1:0")
 	server := grpcserver.New(grpcserver.Config{Logger: slog.New(slog.DiscardHandler), Internal: true, GraceMax: 10 * time.Millisecond}, listener)
 	n.Register(server)
 	group := lifecycle.NewGroup(slog.New(slog.DiscardHandler), 0, append(n.Parts(), server.Part("server"))...)
@@ -394,77 +395,90 @@ func suiteLeases(t *testing.T, conn grpc.ClientConnInterface) {
 
 // What was acknowledged is there after a restart, under the same identity.
 func TestRestartKeepsWhatWasAcknowledged(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	node := runNode(t, testConfig(t, dir))
-	c := newCaller(t, node.direct)
-	put := read[pb.PutResponse](t, c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}))[0])
-	cluster, member := node.Identity()
-	node.stop()
+	testutil.Simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		node := runNode(t, testConfig(t, dir))
+		c := newCaller(t, node.direct)
+		put := read[pb.PutResponse](t, c.one(consensusv1.Method_METHOD_PUT, &pb.PutRequest{
+			Key: []byte("k"), Value: []byte("v"),
+		}))
+		cluster, member := node.Identity()
+		node.stop()
 
-	node = runNode(t, testConfig(t, dir))
-	again, self := node.Identity()
-	require.Equal(t, []uint64{cluster, member}, []uint64{again, self})
-	c = newCaller(t, node.direct)
-	got := read[pb.RangeResponse](t, c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("k")}))[0])
-	require.Equal(t, "v", string(got.GetKvs()[0].GetValue()))
-	require.Equal(t, put.GetHeader().GetRevision(), got.GetKvs()[0].GetModRevision())
-	require.Equal(t, put.GetHeader().GetRevision(), got.GetHeader().GetRevision())
+		node = runNode(t, testConfig(t, dir))
+		again, self := node.Identity()
+		require.Equal(t, []uint64{cluster, member}, []uint64{again, self})
+		c = newCaller(t, node.direct)
+		got := read[pb.RangeResponse](t, c.one(consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("k")}))
+		require.Equal(t, "v", string(got.GetKvs()[0].GetValue()))
+		require.Equal(t, put.GetHeader().GetRevision(), got.GetKvs()[0].GetModRevision())
+		require.Equal(t, put.GetHeader().GetRevision(), got.GetHeader().GetRevision())
+	})
 }
 
 func TestCompactionIsPhysicalOnRequest(t *testing.T) {
-	t.Parallel()
-	node := runNode(t, testConfig(t, t.TempDir()))
-	c := newCaller(t, node.direct)
-	for range 20 {
-		c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}))
-	}
-	answers := c.do(call(t, consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: 15, Physical: true}))
-	read[pb.CompactionResponse](t, answers[0])
-	old := c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("k"), Revision: 14}))[0]
-	require.Equal(t, "etcdserver: mvcc: required revision has been compacted", old.GetMessage())
-	kept := read[pb.RangeResponse](t, c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("k"), Revision: 15}))[0])
-	require.EqualValues(t, 15, kept.GetKvs()[0].GetModRevision())
+	testutil.Simulate(t, func(t *testing.T) {
+		node := runNode(t, testConfig(t, t.TempDir()))
+		c := newCaller(t, node.direct)
+		for range 20 {
+			c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}))
+		}
+		answers := c.do(call(t, consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: 15, Physical: true}))
+		read[pb.CompactionResponse](t, answers[0])
+		old := c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("k"), Revision: 14}))[0]
+		require.Equal(t, "etcdserver: mvcc: required revision has been compacted", old.GetMessage())
+		kept := read[pb.RangeResponse](t, c.one(consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{
+			Key: []byte("k"), Revision: 15,
+		}))
+		require.EqualValues(t, 15, kept.GetKvs()[0].GetModRevision())
+	})
 }
 
 // A physical compaction of what is compacted already fails, and as in etcd not before the compaction that is under way is done.
 func TestARefusedPhysicalCompactionWaitsForTheOneInProgress(t *testing.T) {
-	t.Parallel()
-	node := runNode(t, testConfig(t, t.TempDir(), "--compaction-batch-limit=1", "--compaction-sleep-interval=10ms"))
-	c := newCaller(t, node.direct)
-	for range 20 {
-		c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}))
-	}
-	ended, cancel := context.WithCancel(t.Context())
-	cancel() // who waits with it hears how far it is now
-	read[pb.CompactionResponse](t, c.do(call(t, consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: 20}))[0])
-	refused := c.do(call(t, consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: 10, Physical: true}))[0]
-	require.Equal(t, "etcdserver: mvcc: required revision has been compacted", refused.GetMessage())
-	require.NoError(t, node.machine.AwaitCompacted(ended, 20))
+	testutil.Simulate(t, func(t *testing.T) {
+		node := runNode(t, testConfig(t, t.TempDir(), "--compaction-batch-limit=1", "--compaction-sleep-interval=10ms"))
+		c := newCaller(t, node.direct)
+		for range 20 {
+			c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}))
+		}
+		ended, cancel := context.WithCancel(t.Context())
+		cancel() // who waits with it hears how far it is now
+		read[pb.CompactionResponse](t, c.one(consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: 20}))
+		refused := c.do(call(t, consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: 10, Physical: true}))[0]
+		require.Equal(t, "etcdserver: mvcc: required revision has been compacted", refused.GetMessage())
+		require.NoError(t, node.machine.AwaitCompacted(ended, 20))
+	})
 }
 
 func TestOpenRefusals(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	runNode(t, testConfig(t, dir))
-	deps := Dependencies{Logger: slog.New(slog.DiscardHandler), Tracers: noop.NewTracerProvider()}
-	_, err := Open(testConfig(t, dir), deps)
-	require.ErrorContains(t, err, "is in use by another process")
+	testutil.Simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		runNode(t, testConfig(t, dir))
+		deps := Dependencies{Logger: slog.New(slog.DiscardHandler), Tracers: noop.NewTracerProvider()}
+		_, err := Open(testConfig(t, dir), deps)
+		require.ErrorContains(t, err, "is in use by another process")
+	})
 }
 
 // The only member of a cluster may have another name at each start, as in etcd: a restore without flags calls it "default".
 func TestTheOnlyMemberMayBeRenamed(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	node := runNode(t, testConfig(t, dir))
-	read[pb.PutResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("a")}))[0])
-	node.stop()
-	cfg := testConfig(t, dir, "--initial-cluster-token=other", "--name=n2", "--initial-advertise-peer-urls=http://127.0.0.1:3")
-	require.NoError(t, Join(t.Context(), cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
-	c := newCaller(t, runNode(t, cfg).direct)
-	require.EqualValues(t, 1, read[pb.RangeResponse](t, c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a")}))[0]).Count)
-	require.Eventually(t, func() bool {
-		members := read[pb.MemberListResponse](t, c.do(call(t, consensusv1.Method_METHOD_MEMBER_LIST, &pb.MemberListRequest{}))[0]).Members
-		return len(members) == 1 && members[0].Name == "n2"
-	}, 20*time.Second, 20*time.Millisecond)
+	testutil.Simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		node := runNode(t, testConfig(t, dir))
+		read[pb.PutResponse](t, newCaller(t, node.direct).one(consensusv1.Method_METHOD_PUT,
+			&pb.PutRequest{Key: []byte("a")}))
+		node.stop()
+		cfg := testConfig(t, dir, "--initial-cluster-token=other", "--name=n2",
+			"--initial-advertise-peer-urls=http://127.0.0.1:3")
+		require.NoError(t, Join(t.Context(), cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
+		c := newCaller(t, runNode(t, cfg).direct)
+		require.EqualValues(t, 1, read[pb.RangeResponse](t,
+			c.one(consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a")})).Count)
+		require.Eventually(t, func() bool {
+			members := read[pb.MemberListResponse](t, c.one(consensusv1.Method_METHOD_MEMBER_LIST,
+				&pb.MemberListRequest{})).Members
+			return len(members) == 1 && members[0].Name == "n2"
+		}, 20*time.Second, 20*time.Millisecond)
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func discarding() Dependencies {
@@ -23,7 +24,6 @@ func discarding() Dependencies {
 
 // A first start that is killed anywhere leaves a directory with which the next one begins the cluster.
 func TestAKilledFirstStartBeginsAgain(t *testing.T) {
-	t.Parallel()
 	first := func(t *testing.T, cfg *Config) {
 		t.Helper()
 		members, err := cfg.flags().Member()
@@ -53,27 +53,32 @@ func TestAKilledFirstStartBeginsAgain(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			cfg := testConfig(t, t.TempDir())
-			leave(t, cfg)
-			node := runNode(t, cfg)
-			read[pb.PutResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}))[0])
+			testutil.Simulate(t, func(t *testing.T) {
+				cfg := testConfig(t, t.TempDir())
+				leave(t, cfg)
+				node := runNode(t, cfg)
+				read[pb.PutResponse](t, newCaller(t, node.direct).one(consensusv1.Method_METHOD_PUT,
+					&pb.PutRequest{Key: []byte("k")}))
+			})
 		})
 	}
 }
 
 // The log alone brings everything back, as long as it was never cut.
 func TestALostDatabaseIsReplayed(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	cfg := testConfig(t, dir)
-	node := runNode(t, cfg)
-	read[pb.PutResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}))[0])
-	node.stop()
-	require.NoError(t, os.Remove(cfg.dir().DatabasePath()))
-	node = runNode(t, testConfig(t, dir))
-	got := read[pb.RangeResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("k")}))[0])
-	require.Len(t, got.GetKvs(), 1)
+	testutil.Simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		cfg := testConfig(t, dir)
+		node := runNode(t, cfg)
+		read[pb.PutResponse](t, newCaller(t, node.direct).one(consensusv1.Method_METHOD_PUT,
+			&pb.PutRequest{Key: []byte("k")}))
+		node.stop()
+		require.NoError(t, os.Remove(cfg.dir().DatabasePath()))
+		node = runNode(t, testConfig(t, dir))
+		got := read[pb.RangeResponse](t, newCaller(t, node.direct).one(consensusv1.Method_METHOD_RANGE,
+			&pb.RangeRequest{Key: []byte("k")}))
+		require.Len(t, got.GetKvs(), 1)
+	})
 }
 
 // A directory of another member of the same cluster is refused: two processes of one member could vote twice.
@@ -98,15 +103,16 @@ func TestTheDirectoryOfAnotherMemberIsRefused(t *testing.T) {
 
 // Exit codes are what supervisors act on.
 func TestExitCodesOfFailures(t *testing.T) {
-	t.Parallel()
-	node := runNode(t, testConfig(t, t.TempDir()))
-	require.Equal(t, failure.ExitRemoved, failure.ExitCode(node.cfg.dir().RemovedError(node.memberID)))
+	testutil.Simulate(t, func(t *testing.T) {
+		node := runNode(t, testConfig(t, t.TempDir()))
+		require.Equal(t, failure.ExitRemoved, failure.ExitCode(node.cfg.dir().RemovedError(node.memberID)))
 
-	cfg := testConfig(t, t.TempDir())
-	require.NoError(t, os.MkdirAll(cfg.dir().SnapDir(), 0o700))
-	require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), []byte("x"), 0o600))
-	_, err := Open(cfg, discarding())
-	require.Equal(t, failure.ExitStorage, failure.ExitCode(err), "a database without its log")
+		cfg := testConfig(t, t.TempDir())
+		require.NoError(t, os.MkdirAll(cfg.dir().SnapDir(), 0o700))
+		require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), []byte("x"), 0o600))
+		_, err := Open(cfg, discarding())
+		require.Equal(t, failure.ExitStorage, failure.ExitCode(err), "a database without its log")
+	})
 }
 
 // A data directory that cannot be made is bad input: exit code 1, not that of a failing disk.

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 // A replica's file can reach its limit long before the voters' do, if only they compress or their quota is higher.
@@ -55,7 +56,7 @@ func TestAReplicaStopsAtTheLimitOfItsFile(t *testing.T) {
 		require.Empty(t, read[pb.AlarmResponse](t, alarms).GetAlarms())
 		require.NoError(t, replica.stop())
 		replica.cfg.tuneStore = nil
-		replica.start(listen(t, replica.address))
+		replica.start(hosttest.Listen(t, replica.address))
 		equalHashes(t, append(members, replica), last)
 	})
 }

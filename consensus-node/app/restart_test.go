@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 // What the flags of the first start say is left out or out of date at later ones: a member goes by the list then, and by the others' where it
@@ -44,7 +45,7 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 		requireAt(recalled(), away.address)
 		requireAt(recalled("--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=x=http://127.0.0.1:2"), away.address)
 
-		moved := listen(t, ownHost()+":0")
+		moved := hosttest.Listen(t, ownHost()+":0")
 		url := "http://" + moved.Addr().String()
 		change[pb.MemberUpdateResponse](t, members[:2], call(t, consensusv1.Method_METHOD_MEMBER_UPDATE, &pb.MemberUpdateRequest{
 			ID: away.node.memberID, PeerURLs: []string{url},
@@ -68,7 +69,7 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 
 		// Moved without a word to the cluster it is found by what its flag says.
 		require.NoError(t, away.stop())
-		moved = listen(t, ownHost()+":0")
+		moved = hosttest.Listen(t, ownHost()+":0")
 		away.cfg = recalled("--initial-advertise-peer-urls=http://" + moved.Addr().String())
 		away.start(moved)
 		equalHashes(t, members, put(t, members, "c"))
@@ -86,7 +87,7 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 			require.Eventually(t, func() bool { return away.node.disk.Store.Durable() >= away.node.raft.Status().Applied }, 20*time.Second, time.Millisecond)
 			require.NoError(t, away.stop())
 			away.cfg = recalled("--initial-advertise-peer-urls=" + url)
-			away.start(listen(t, moved.Addr().String()))
+			away.start(hosttest.Listen(t, moved.Addr().String()))
 		}
 		restart()
 		former := strings.TrimPrefix(url, "http://")
@@ -104,26 +105,43 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 
 // Nobody is lost by a change that names nobody, or by an address that no member can listen on.
 func TestChangesOfMembersThatNobodySurvives(t *testing.T) {
-	t.Parallel()
-	cfg := testConfig(t, t.TempDir(), "--strict-reconfig-check=false")
-	n := runNode(t, cfg)
-	c := newCaller(t, n.direct)
-	bad := []string{"http://127.0.0.1:99999"}
-	for _, refused := range []struct {
-		method  consensusv1.Method
-		request proto.Message
-		want    error
-	}{
-		{consensusv1.Method_METHOD_MEMBER_REMOVE, &pb.MemberRemoveRequest{}, rpctypes.ErrGRPCMemberNotFound},
-		{consensusv1.Method_METHOD_MEMBER_UPDATE, &pb.MemberUpdateRequest{PeerURLs: []string{"http://127.0.0.1:1"}}, rpctypes.ErrGRPCMemberNotFound},
-		{consensusv1.Method_METHOD_MEMBER_UPDATE, &pb.MemberUpdateRequest{ID: n.memberID, PeerURLs: bad}, rpctypes.ErrGRPCMemberBadURLs},
-		{consensusv1.Method_METHOD_MEMBER_ADD, &pb.MemberAddRequest{PeerURLs: bad}, rpctypes.ErrGRPCMemberBadURLs},
-		{consensusv1.Method_METHOD_MEMBER_ADD, &pb.MemberAddRequest{PeerURLs: []string{""}, IsLearner: true}, rpctypes.ErrGRPCMemberBadURLs},
-		{consensusv1.Method_METHOD_MEMBER_UPDATE, &pb.MemberUpdateRequest{ID: n.memberID, PeerURLs: []string{" "}}, rpctypes.ErrGRPCMemberBadURLs},
-	} {
-		require.Equal(t, status.Convert(refused.want).Message(), c.one(refused.method, refused.request).GetMessage())
-	}
-	require.Zero(t, c.put("a", 1).GetCode())
-	n.stop()
-	runNode(t, cfg)
+	testutil.Simulate(t, func(t *testing.T) {
+		cfg := testConfig(t, t.TempDir(), "--strict-reconfig-check=false")
+		n := runNode(t, cfg)
+		c := newCaller(t, n.direct)
+		bad := []string{"http://127.0.0.1:99999"}
+		for _, refused := range []struct {
+			method  consensusv1.Method
+			request proto.Message
+			want    error
+		}{
+			{consensusv1.Method_METHOD_MEMBER_REMOVE, &pb.MemberRemoveRequest{}, rpctypes.ErrGRPCMemberNotFound},
+			{
+				consensusv1.Method_METHOD_MEMBER_UPDATE,
+				&pb.MemberUpdateRequest{PeerURLs: []string{"http://127.0.0.1:1"}},
+				rpctypes.ErrGRPCMemberNotFound,
+			},
+			{
+				consensusv1.Method_METHOD_MEMBER_UPDATE,
+				&pb.MemberUpdateRequest{ID: n.memberID, PeerURLs: bad},
+				rpctypes.ErrGRPCMemberBadURLs,
+			},
+			{consensusv1.Method_METHOD_MEMBER_ADD, &pb.MemberAddRequest{PeerURLs: bad}, rpctypes.ErrGRPCMemberBadURLs},
+			{
+				consensusv1.Method_METHOD_MEMBER_ADD,
+				&pb.MemberAddRequest{PeerURLs: []string{""}, IsLearner: true},
+				rpctypes.ErrGRPCMemberBadURLs,
+			},
+			{
+				consensusv1.Method_METHOD_MEMBER_UPDATE,
+				&pb.MemberUpdateRequest{ID: n.memberID, PeerURLs: []string{" "}},
+				rpctypes.ErrGRPCMemberBadURLs,
+			},
+		} {
+			require.Equal(t, status.Convert(refused.want).Message(), c.one(refused.method, refused.request).GetMessage())
+		}
+		require.Zero(t, c.put("a", 1).GetCode())
+		n.stop()
+		runNode(t, cfg)
+	})
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 const (
@@ -131,7 +132,7 @@ func TestADamagedLeaderStepsDownInsteadOfSendingASnapshot(t *testing.T) {
 				damaged := leaderOf(t, running)
 				zeroOldLeaf(t, damaged.cfg.dir().DatabasePath())
 				if receiver == "follower" {
-					behind.start(listen(t, behind.address))
+					behind.start(hosttest.Listen(t, behind.address))
 				} else {
 					behind, _ = joiner(t, members, "n4", true)
 					behind.join()
