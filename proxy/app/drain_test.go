@@ -26,7 +26,7 @@ import (
 // existing ones for the configured time.
 func TestDrain(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
-		const timeout = 8 * time.Second // a busy machine gets there too
+		const timeout = 8 * time.Second
 		r.config = app.NewConfig()
 		r.config.DrainDelay, r.config.DrainTimeout = timeout, timeout
 		r.addNodes(1)
@@ -68,12 +68,12 @@ func TestDrain(t *testing.T) {
 		require.NoError(t, err)
 		require.Less(t, time.Since(begun), timeout)
 		require.Eventually(t, func() bool {
-			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", r.proxy.Addresses()[0].String())
+			conn, err := dialHost(t.Context(), r.proxy.Addresses()[0].String())
 			if err == nil {
 				require.NoError(t, conn.Close())
 			}
 			return err != nil
-		}, 4*timeout, time.Millisecond)
+		}, 4*timeout, 20*time.Millisecond)
 		require.GreaterOrEqual(t, time.Since(begun), timeout)
 		create(2)
 		_, err = watch.Recv()
@@ -132,7 +132,7 @@ func (c *slowConn) Read(data []byte) (int, error) {
 
 // The response is in the kernel's buffers long before the client has read it.
 func TestASlowClientGetsItsResponseFromAnOldConnection(t *testing.T) {
-	eachBinding(t, func(t *testing.T, r *rig) {
+	eachBindingOnSockets(t, func(t *testing.T, r *rig) {
 		const valueBytes = 1 << 20
 		r.config = app.NewConfig()
 		r.config.ConnectionAgeMax = 500 * time.Millisecond

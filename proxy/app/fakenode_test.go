@@ -171,8 +171,8 @@ func ok(m proto.Message, revision int64) *consensusv1.Answer {
 }
 
 func (w *world) answer(id uint64, call *consensusv1.Call) *consensusv1.Answer {
-	// On a busy machine, any owner can seem far. A fake node reaches no owner, so it proposes nothing and leaves
-	// no note. A revoke then has the same notes at every distance.
+	// A fake node reaches no owner, so it proposes nothing and leaves no note.
+	// A revoke then has the same notes at every distance.
 	if call.GetMethod() == consensusv1.Method_METHOD_BLOCK_AND_REVOKE {
 		return &consensusv1.Answer{}
 	}

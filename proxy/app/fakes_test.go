@@ -3,17 +3,16 @@ package app_test
 import (
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"testing"
 
-	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
 const clusterID = 0xc1
@@ -91,8 +90,7 @@ type overGRPC struct{}
 
 func (overGRPC) serve(t *testing.T, register func(grpc.ServiceRegistrar)) (string, func()) {
 	t.Helper()
-	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	listener := hosttest.Listen(t, "127.0.0.1:0")
 	server := grpc.NewServer()
 	register(server)
 	var serving sync.WaitGroup

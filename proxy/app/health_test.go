@@ -29,7 +29,7 @@ func (r *rig) probe(path string) (int, string) {
 	r.t.Helper()
 	request, err := http.NewRequestWithContext(r.t.Context(), http.MethodGet, "http://"+r.proxy.Addresses()[0].String()+path, http.NoBody)
 	require.NoError(r.t, err)
-	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	response, err := newTransport().RoundTrip(request)
 	require.NoError(r.t, err)
 	defer func() { require.NoError(r.t, response.Body.Close()) }()
 	body, err := io.ReadAll(response.Body)

@@ -122,34 +122,35 @@ func (h *held) Close() error {
 
 // Where a hub or a lease-service is replaced under another address, as in Kubernetes, nobody dials the old one for ever.
 func TestConnectionsToWhatIsGoneAreClosed(t *testing.T) {
-	t.Parallel()
-	var conns sync.Map // addresses to *held
-	r := &rig{t: t, world: newWorld(), binding: overGRPC{}, dial: func(address string) (cluster.Conn, error) {
-		conn, err := grpcclient.Dial(grpcclient.Config{}, address)
-		one := &held{ClientConn: conn}
-		conns.Store(address, one)
-		return one, err
-	}}
-	r.addNodes(1)
-	_, stop := r.addHub("h1")
-	address := r.world.topology.GetServices()[0].GetAddress()
-	r.ready()
-	is := func(state connectivity.State) func() bool {
-		return func() bool {
-			conn, ok := conns.Load(address)
-			return ok && conn.(*held).GetState() == state
+	simulate(t, func(t *testing.T) {
+		var conns sync.Map // addresses to *held
+		r := &rig{t: t, world: newWorld(), binding: overGRPC{}, dial: func(address string) (cluster.Conn, error) {
+			conn, err := grpcclient.Dial(grpcclient.Config{}, address)
+			one := &held{ClientConn: conn}
+			conns.Store(address, one)
+			return one, err
+		}}
+		r.addNodes(1)
+		_, stop := r.addHub("h1")
+		address := r.world.topology.GetServices()[0].GetAddress()
+		r.ready()
+		is := func(state connectivity.State) func() bool {
+			return func() bool {
+				conn, ok := conns.Load(address)
+				return ok && conn.(*held).GetState() == state
+			}
 		}
-	}
-	require.Eventually(t, is(connectivity.Ready), within, time.Millisecond)
-	stop()
-	require.Eventually(t, is(connectivity.TransientFailure), within, time.Millisecond)
-	conn, _ := conns.Load(address)
-	require.False(t, conn.(*held).closed.Load(), "it may come back while it is announced")
-	r.world.update(func(t *consensusv1.Topology) { t.Services = nil })
-	r.addHub("h2")
-	require.Eventually(t, conn.(*held).closed.Load, within, time.Millisecond)
-	conns.Range(func(other, conn any) bool {
-		require.False(t, other != address && conn.(*held).closed.Load(), other)
-		return true
+		require.Eventually(t, is(connectivity.Ready), within, time.Millisecond)
+		stop()
+		require.Eventually(t, is(connectivity.TransientFailure), within, time.Millisecond)
+		conn, _ := conns.Load(address)
+		require.False(t, conn.(*held).closed.Load(), "it may come back while it is announced")
+		r.world.update(func(t *consensusv1.Topology) { t.Services = nil })
+		r.addHub("h2")
+		require.Eventually(t, conn.(*held).closed.Load, within, time.Millisecond)
+		conns.Range(func(other, conn any) bool {
+			require.False(t, other != address && conn.(*held).closed.Load(), other)
+			return true
+		})
 	})
 }

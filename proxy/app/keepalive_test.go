@@ -11,7 +11,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/proxy/app"
 )
 
 // A client that repeats the keepalives of an owner which does not renew them yet is heard further on. Each request is answered in the end, by a
@@ -19,8 +18,6 @@ import (
 func TestRepeatedKeepAlivesHoldUpNobody(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		const repeated = 1<<16 + 100 // more than a stream may have in flight
-		r.config = app.NewConfig()
-		r.config.ElectionMs = 30_000 // the first keepalive must not time out while a busy machine sends the others
 		r.addNodes(1)
 		l1, _, _ := r.addLeaseServer("l1")
 		r.addLeaseServer("l2")

@@ -59,9 +59,11 @@ func TestHelpAndVersion(t *testing.T) {
 
 // Without a cluster the process starts, serves health checks and exits on request.
 func TestProcessStartsAlone(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
-	_, _, err := runMain(ctx, "--consensus-endpoints=http://127.0.0.1:1", "--listen-client-urls=http://127.0.0.1:0",
-		"--listen-metrics-urls=http://127.0.0.1:0", "--metrics=extensive")
-	require.NoError(t, err)
+	simulate(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, _, err := runMain(ctx, "--consensus-endpoints=http://127.0.0.1:1", "--listen-client-urls=http://127.0.0.1:0",
+			"--listen-metrics-urls=http://127.0.0.1:0", "--metrics=extensive")
+		require.NoError(t, err)
+	})
 }

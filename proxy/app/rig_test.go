@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"sync"
 	"testing"
 	"time"
@@ -21,15 +22,20 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/services/testutil"
+	"github.com/holdfastdb/holdfast/services/testutil/hosttest"
 )
 
-func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
+func TestMain(m *testing.M) {
+	hosttest.Install(0) // the checks of /readyz wait for a shared call in a sync.Once
+	testutil.MainWithoutLeaks(m)
+}
 
 // directly serves in this process; addresses are names.
 type directly struct {
@@ -77,21 +83,61 @@ type rig struct {
 	stop    func() // asks the proxy to end
 }
 
-// eachBinding runs a test over both bindings of the contracts.
+// simulate runs a test in simulated time. The read barrier of a new watch may outlive the proxy until its
+// timeout, so time passes before the check for leaked goroutines.
+func simulate(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	testutil.Simulate(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(10 * time.Second) })
+		test(t)
+	})
+}
+
+// eachBinding runs a test in simulated time, over both bindings of the contracts.
 func eachBinding(t *testing.T, test func(t *testing.T, r *rig)) {
 	t.Helper()
+	for name, newRig := range bindings {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) { test(t, newRig(t)) })
+		})
+	}
+}
+
+// eachBindingOnSockets is eachBinding in real time, for a test that needs the kernel's sockets.
+func eachBindingOnSockets(t *testing.T, test func(t *testing.T, r *rig)) {
+	t.Helper()
 	t.Parallel()
-	t.Run("grpc", func(t *testing.T) {
-		t.Parallel()
-		test(t, &rig{t: t, world: newWorld(), binding: overGRPC{}, dial: func(address string) (cluster.Conn, error) {
-			return grpcclient.Dial(grpcclient.Config{}, address)
-		}})
-	})
-	t.Run("direct", func(t *testing.T) {
-		t.Parallel()
-		d := &directly{conns: map[string]*inprocess.Conn{}}
-		test(t, &rig{t: t, world: newWorld(), binding: d, dial: d.dial})
-	})
+	for name, newRig := range bindings {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, newRig(t))
+		})
+	}
+}
+
+var bindings = map[string]func(*testing.T) *rig{"grpc": newGRPCRig, "direct": newDirectRig}
+
+func newGRPCRig(t *testing.T) *rig {
+	t.Helper()
+	return &rig{t: t, world: newWorld(), binding: overGRPC{}, dial: func(address string) (cluster.Conn, error) {
+		return grpcclient.Dial(grpcclient.Config{}, address)
+	}}
+}
+
+func newDirectRig(t *testing.T) *rig {
+	t.Helper()
+	d := &directly{conns: map[string]*inprocess.Conn{}}
+	return &rig{t: t, world: newWorld(), binding: d, dial: d.dial}
+}
+
+// dialHost connects a client from the test's host, which is simulated unless the test runs in real time.
+func dialHost(ctx context.Context, address string) (net.Conn, error) {
+	return host.Current().Dial(ctx, "tcp", address)
+}
+
+// newTransport returns an HTTP transport that uses a new connection for each request.
+func newTransport() *http.Transport {
+	return &http.Transport{DialContext: host.Current().Dial, DisableKeepAlives: true}
 }
 
 // addNodes makes so many consensus nodes, the first of them leader.
@@ -147,8 +193,7 @@ func (r *rig) view(change func(v *feedv1.View)) {
 // start runs the proxy and connects a client.
 func (r *rig) start() {
 	r.t.Helper()
-	listener, err := new(net.ListenConfig).Listen(r.t.Context(), "tcp", "127.0.0.1:0")
-	require.NoError(r.t, err)
+	listener := hosttest.Listen(r.t, "127.0.0.1:0")
 	if r.config == nil {
 		r.config = app.NewConfig()
 	}
@@ -157,6 +202,7 @@ func (r *rig) start() {
 	}
 	registry := prometheus.NewRegistry()
 	logger := slog.New(slog.DiscardHandler)
+	var err error
 	r.proxy, err = app.New(r.t.Context(), r.config, app.Dependencies{
 		Logger: logger, Metrics: registry, Tracers: r.tracers,
 		MetricsHandler:  telemetry.MetricsHandler(registry),
@@ -173,6 +219,7 @@ func (r *rig) start() {
 		require.NoError(r.t, <-ended)
 	})
 	r.client, err = grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(dialHost),
 		// Fixed windows, so that a client that does not read is felt soon.
 		grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
 	require.NoError(r.t, err)

@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // The only node has lost its leader and stays at revision 5, and one connection has seen revision 9.
@@ -85,7 +86,7 @@ func TestJSONClientsShareTheirRevisionOnlyWithALeader(t *testing.T) {
 			require.Equal(t, http.StatusOK, response.StatusCode, string(body))
 			return asked.Load()
 		}
-		writer, others := &http.Transport{MaxConnsPerHost: 1}, &http.Transport{DisableKeepAlives: true}
+		writer, others := &http.Transport{DialContext: host.Current().Dial, MaxConnsPerHost: 1}, newTransport()
 		defer writer.CloseIdleConnections()
 		post(writer, "put")
 		require.EqualValues(t, 9, post(others, "range"))

@@ -45,7 +45,7 @@ func TestWatchesOfAMemberThatDoesNotApply(t *testing.T) {
 		require.Eventually(t, func() bool {
 			_, body := r.probe("/metrics")
 			return strings.Contains(body, "\netcd_server_has_leader 0\n")
-		}, within, 10*time.Millisecond)
+		}, within, 100*time.Millisecond)
 		r.awaitHealth(http.StatusServiceUnavailable, "request timed out")
 	})
 }

@@ -217,8 +217,7 @@ func TestHTTPAndHealth(t *testing.T) {
 		get := func(path string) (int, string) {
 			request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+r.proxy.Addresses()[0].String()+path, nil)
 			require.NoError(t, err)
-			transport := &http.Transport{DisableKeepAlives: true}
-			response, err := transport.RoundTrip(request)
+			response, err := newTransport().RoundTrip(request)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, response.Body.Close()) }()
 			body, err := io.ReadAll(response.Body)
