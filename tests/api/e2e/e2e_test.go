@@ -1,6 +1,7 @@
 // Package e2e holds one suite of what clients may ask, through clientv3, etcdctl and bare gRPC, and runs it on every
-// runtime, real etcd included: what fails there is wrong in the suite. What may differ between etcd and Holdfast stands in
-// differences_test.go and nowhere else.
+// runtime. With -runtime=etcd, and before a release, it also runs on real etcd: what fails there is wrong in the suite,
+// so run that after changing a case. What may differ between etcd and Holdfast stands in differences_test.go and
+// nowhere else.
 //
 // The other tests are scenarios with clusters of their own. They run in simulated time, unless they need etcd, etcdctl
 // or a request that takes CPU time.
@@ -17,6 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
@@ -24,6 +26,18 @@ var runtimeFlag = flag.String("runtime", "", "run the suite on this runtime alon
 
 func TestMain(m *testing.M) {
 	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdctl", "etcdutl")...))
+}
+
+// skipUnlessSelected skips the test if -runtime names another runtime. Without that flag, etcd runs only before a
+// release, because such a run tests the suite and none of Holdfast's code.
+func skipUnlessSelected(t *testing.T, runtime framework.Runtime) {
+	t.Helper()
+	switch {
+	case *runtimeFlag == "" && runtime.Oracle:
+		need.ReleaseRun(t)
+	case *runtimeFlag != "" && *runtimeFlag != runtime.Name:
+		t.Skip("-runtime selects", *runtimeFlag)
+	}
 }
 
 // system is what a case asks.
@@ -61,10 +75,8 @@ func TestSuite(t *testing.T) {
 	cases := slices.Concat(kvCases(), txnCases(), errorCases(), halfCloseCases(), allWatchCases(),
 		leaseCases(), memberCases(), streamCases(), etcdctlCases(), alarmCases())
 	for _, runtime := range framework.Runtimes() {
-		if *runtimeFlag != "" && *runtimeFlag != runtime.Name {
-			continue
-		}
 		t.Run(runtime.Name, func(t *testing.T) {
+			skipUnlessSelected(t, runtime)
 			startSystem(t, runtime).run(t, cases)
 		})
 	}

@@ -148,10 +148,8 @@ func TestMembersComeAndGo(t *testing.T) {
 	for _, runtime := range []framework.Runtime{
 		{Name: "etcd", Oracle: true, Start: etcdCluster}, {Name: "standalone", Start: framework.StandaloneCluster},
 	} {
-		if *runtimeFlag != "" && *runtimeFlag != runtime.Name {
-			continue
-		}
 		t.Run(runtime.Name, func(t *testing.T) {
+			skipUnlessSelected(t, runtime)
 			t.Parallel()
 			c := runtime.Start(t, framework.Options{})
 			s := &system{Cluster: c, client: c.Client(t), oracle: runtime.Oracle}

@@ -33,10 +33,8 @@ func TestThroughGRPCProxy(t *testing.T) {
 		{Name: "standalone-cluster", Start: framework.StandaloneCluster},
 		{Name: "split", Start: framework.Split},
 	} {
-		if *runtimeFlag != "" && *runtimeFlag != runtime.Name {
-			continue
-		}
 		t.Run(runtime.Name, func(t *testing.T) {
+			skipUnlessSelected(t, runtime)
 			s := startSystem(t, runtime)
 			s.front = harness.GRPCProxyAt(t, s.Cluster.Endpoints()[0])
 			s.client = s.ClientAt(t, s.front)

@@ -26,10 +26,11 @@ const (
 func TestKeepAlivesBesideSlowRequests(t *testing.T) {
 	t.Parallel()
 	for _, runtime := range framework.Runtimes() {
-		if runtime.Oracle || *runtimeFlag != "" && *runtimeFlag != runtime.Name {
+		if runtime.Oracle {
 			continue
 		}
 		t.Run(runtime.Name, func(t *testing.T) {
+			skipUnlessSelected(t, runtime)
 			c := runtime.Start(t, framework.Options{})
 			s := &system{Cluster: c, client: c.Client(t)}
 			lease := grant(t, s, longTTL)

@@ -27,10 +27,11 @@ func TestSpace(t *testing.T) {
 	t.Parallel()
 	flags := []string{"--quota-backend-bytes", strconv.Itoa(spaceQuota), "--auto-compaction-retention", "1s"}
 	for _, runtime := range framework.Runtimes() {
-		if *runtimeFlag != "" && *runtimeFlag != runtime.Name || runtime.Name == "standalone-cluster" {
+		if runtime.Name == "standalone-cluster" {
 			continue
 		}
 		t.Run(runtime.Name, func(t *testing.T) {
+			skipUnlessSelected(t, runtime)
 			t.Parallel()
 			options := framework.Options{Args: flags}
 			if runtime.Name == "split" {

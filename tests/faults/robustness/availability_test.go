@@ -55,6 +55,9 @@ func shortPass(kind string, simulated bool) (plans []plan) {
 // once. A monitor checks what clients can still do meanwhile, and the recorded history is checked at the end.
 func TestAvailability(t *testing.T) {
 	need.FullRun(t)
+	if !timed() && *onlyFlag == "" && *configFlag == "" && !strings.Contains(*systemFlag, "etcd") {
+		need.ReleaseRun(t) // TestSimulatedAvailability plays the same plans
+	}
 	t.Parallel()
 	need.That(t, relay.Identifies(), "links can be cut only on Linux")
 	generate(t, false)

@@ -25,3 +25,12 @@ func FullRun(tb testing.TB) {
 		tb.Skip("not a quick test: make test-all runs it")
 	}
 }
+
+// ReleaseRun skips the test unless the variable TESTS_FULL is 1, as in the run before a release. It is for a test
+// that checks only the suite itself, or whose scenarios another test plays in every run.
+func ReleaseRun(tb testing.TB) {
+	tb.Helper()
+	if os.Getenv("TESTS_FULL") != "1" {
+		tb.Skip("it runs before a release: set TESTS_FULL=1 to run it now")
+	}
+}
