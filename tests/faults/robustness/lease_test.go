@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/history"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 	"github.com/holdfastdb/holdfast/tests/internal/relay"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/internal/workload"
 )
 
@@ -54,13 +55,16 @@ func (r *run) latest(ttl, renewed, gone time.Duration) time.Duration {
 // startGrace is when the owners have found each other.
 const startGrace = 5 * time.Second
 
+// simulatesLeaseFaults reports whether TestLeases and TestLocks run in simulated time. A long run starts real
+// processes, which may have the race detector.
+func simulatesLeaseFaults(kind string) bool { return kind != "etcd" && !timed() }
+
 // TestLeases lets go wrong what the owners of leases stand on, again and again, for longer than the removal time.
 func TestLeases(t *testing.T) {
 	need.FullRun(t)
 	t.Parallel()
 	for kind := range strings.SplitSeq(*systemFlag, ",") {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
+		sim.RunIf(t, simulatesLeaseFaults(kind), kind, func(t *testing.T) {
 			withClients(t, kind, func(r *run, rng *rand.Rand) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
@@ -82,8 +86,7 @@ func TestLocks(t *testing.T) {
 	need.FullRun(t)
 	t.Parallel()
 	for kind := range strings.SplitSeq(*systemFlag, ",") {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
+		sim.RunIf(t, simulatesLeaseFaults(kind), kind, func(t *testing.T) {
 			s := seed(t)
 			r := startRun(t, startSystem(t, kind), s)
 			ctx, cancel := context.WithCancel(t.Context())

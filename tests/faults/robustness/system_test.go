@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 	"github.com/holdfastdb/holdfast/tests/internal/relay"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // system is a cluster with relays between its processes.
@@ -162,7 +163,10 @@ func startWith(t *testing.T, kind string, options framework.Options) *system {
 		skipFault(t, "cuts", "links can be cut only on Linux")
 	}
 	options.Data = t.TempDir()
-	disk := mountDisk(t, filepath.Join(options.Data, names[len(names)-1]))
+	var disk *disk
+	if !sim.Active() { // a simulated kill moves the data directory, which therefore cannot be a mount point
+		disk = mountDisk(t, filepath.Join(options.Data, names[len(names)-1]))
+	}
 	if options.TLS {
 		options.Extra = map[string][]string{}
 		for _, name := range names {
