@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // GHSA-vjg6-93fv-qv64.
@@ -87,16 +88,18 @@ func oneKeyGrantsNoOpenRange(t *testing.T, s *system) {
 
 // The database is larger than all buffers between the node and the client.
 func TestEnablingEndsAnAnonymousSnapshot(t *testing.T) {
-	s := start(t, framework.Standalone, framework.Options{})
-	for i := range 32 {
-		try(s.first.Put(bounded(t), &pb.PutRequest{Key: []byte{byte(i)}, Value: make([]byte, 1<<20)})).ok(t)
-	}
-	stream := try(s.first.Snapshot(bounded(t), &pb.SnapshotRequest{})).ok(t)
-	_, err := stream.Recv()
-	require.NoError(t, err)
-	s.enable(t)
-	for err == nil {
-		_, err = stream.Recv()
-	}
-	require.ErrorIs(t, err, rpctypes.ErrGRPCUserEmpty)
+	sim.Parallel(t, func(t *testing.T) {
+		s := start(t, framework.Standalone, framework.Options{})
+		for i := range 32 {
+			try(s.first.Put(bounded(t), &pb.PutRequest{Key: []byte{byte(i)}, Value: make([]byte, 1<<20)})).ok(t)
+		}
+		stream := try(s.first.Snapshot(bounded(t), &pb.SnapshotRequest{})).ok(t)
+		_, err := stream.Recv()
+		require.NoError(t, err)
+		s.enable(t)
+		for err == nil {
+			_, err = stream.Recv()
+		}
+		require.ErrorIs(t, err, rpctypes.ErrGRPCUserEmpty)
+	})
 }

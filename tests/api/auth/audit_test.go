@@ -54,9 +54,8 @@ func auditLines(t require.TestingT, dir string) (lines []string, all string) {
 
 func TestAuditLog(t *testing.T) {
 	t.Parallel()
-	eachCluster(t, func(t *testing.T, run starter) {
+	eachSimulatedCluster(t, func(t *testing.T, run starter) {
 		t.Helper()
-		t.Parallel()
 		dir, extra := t.TempDir(), map[string][]string{}
 		for _, name := range []string{"s1", "s2", "s3", "n1", "n2", "n3", "proxy1", "proxy2"} {
 			extra[name] = []string{"--audit-log", filepath.Join(dir, name+".log")}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // initialPassword returns the flag with a file that has the given content.
@@ -47,7 +48,7 @@ func stop(t *testing.T, c *framework.Cluster, names ...string) {
 
 func TestInitialRootPasswordClosesANewCluster(t *testing.T) {
 	t.Parallel()
-	eachCluster(t, func(t *testing.T, run starter) {
+	eachSimulatedCluster(t, func(t *testing.T, run starter) {
 		flags := []string{initialPassword(t, "first\n"), "--bcrypt-cost=4"}
 		extra := map[string][]string{"s1": flags, "s2": flags, "s3": flags, "n1": flags, "n2": flags, "n3": flags}
 		c := run(t, framework.Options{Extra: extra})
@@ -58,19 +59,20 @@ func TestInitialRootPasswordClosesANewCluster(t *testing.T) {
 }
 
 func TestInitialRootPasswordIsAudited(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "audit.log")
-	flags := []string{initialPassword(t, "first secret"), "--bcrypt-cost=4", "--audit-log=" + path}
-	c := framework.Standalone(t, framework.Options{Args: flags})
-	requireClosed(t, c, c.Endpoints()[0], "first secret")
-	stop(t, c, "s1")
+	sim.Parallel(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "audit.log")
+		flags := []string{initialPassword(t, "first secret"), "--bcrypt-cost=4", "--audit-log=" + path}
+		c := framework.Standalone(t, framework.Options{Args: flags})
+		requireClosed(t, c, c.Endpoints()[0], "first secret")
+		stop(t, c, "s1")
 
-	log, err := os.ReadFile(path)
-	require.NoError(t, err)
-	for _, method := range []string{"UserAdd", "RoleAdd", "UserGrantRole", "AuthEnable"} {
-		require.Regexp(t, `"method":"`+method+`".*"outcome":"ok"`, string(log))
-	}
-	require.NotContains(t, string(log), "first secret")
+		log, err := os.ReadFile(path)
+		require.NoError(t, err)
+		for _, method := range []string{"UserAdd", "RoleAdd", "UserGrantRole", "AuthEnable"} {
+			require.Regexp(t, `"method":"`+method+`".*"outcome":"ok"`, string(log))
+		}
+		require.NotContains(t, string(log), "first secret")
+	})
 }
 
 // Hashing at a high cost keeps the member between its election and the enabling of auth.
@@ -96,16 +98,17 @@ func TestNoCallIsServedBeforeTheInitialRootPassword(t *testing.T) {
 }
 
 func TestInitialRootPasswordNeedsOnlyAQuorum(t *testing.T) {
-	t.Parallel()
-	c := framework.StandaloneCluster(t, framework.Options{})
-	stop(t, c, "s1", "s2", "s3")
-	for _, name := range []string{"s1", "s2", "s3"} {
-		c.Redefine(name, func(p *runner.Process) { p.Env = []string{"ETCD_ROOT_PASSWORD=first"} })
-	}
-	c.StartAll(t, "s1", "s2")
-	requireClosed(t, c, c.ClientURL("s1"), "first")
-	c.Start(t, "s3")
-	requireClosed(t, c, c.ClientURL("s3"), "first")
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.StandaloneCluster(t, framework.Options{})
+		stop(t, c, "s1", "s2", "s3")
+		for _, name := range []string{"s1", "s2", "s3"} {
+			c.Redefine(name, func(p *runner.Process) { p.Env = []string{"ETCD_ROOT_PASSWORD=first"} })
+		}
+		c.StartAll(t, "s1", "s2")
+		requireClosed(t, c, c.ClientURL("s1"), "first")
+		c.Start(t, "s3")
+		requireClosed(t, c, c.ClientURL("s3"), "first")
+	})
 }
 
 // Only the upgraded follower gets the variable. The leader runs the latest release without it.
@@ -126,38 +129,40 @@ func TestFirstUpgradedMemberAppliesTheInitialRootPassword(t *testing.T) {
 }
 
 func TestInitialRootPasswordUndoesNoLaterChange(t *testing.T) {
-	t.Parallel()
-	c := framework.Standalone(t, framework.Options{Args: []string{initialPassword(t, "first"), "--bcrypt-cost=4"}})
-	endpoint := c.Endpoints()[0]
-	try(harness.Login(t, "root", "first", endpoint).UserChangePassword(bounded(t), "root", "second")).ok(t)
-	stop(t, c, "s1")
-	c.Start(t, "s1")
-	requireClosed(t, c, endpoint, "second")
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Standalone(t, framework.Options{Args: []string{initialPassword(t, "first"), "--bcrypt-cost=4"}})
+		endpoint := c.Endpoints()[0]
+		try(harness.Login(t, "root", "first", endpoint).UserChangePassword(bounded(t), "root", "second")).ok(t)
+		stop(t, c, "s1")
+		c.Start(t, "s1")
+		requireClosed(t, c, endpoint, "second")
 
-	try(harness.Login(t, "root", "second", endpoint).AuthDisable(bounded(t))).ok(t)
-	stop(t, c, "s1")
-	c.Start(t, "s1")
-	newClient(c.Conn(t, endpoint)).put(t, "k").ok(t)
+		try(harness.Login(t, "root", "second", endpoint).AuthDisable(bounded(t))).ok(t)
+		stop(t, c, "s1")
+		c.Start(t, "s1")
+		newClient(c.Conn(t, endpoint)).put(t, "k").ok(t)
+	})
 }
 
 func TestInitialRootPasswordClosesARestoredCluster(t *testing.T) {
-	t.Parallel()
-	source, snapshot := framework.Standalone(t, framework.Options{}), filepath.Join(t.TempDir(), "snapshot.db")
-	newClient(source.Conn(t, source.Endpoints()[0])).put(t, "saved").ok(t)
-	require.NoError(t, harness.SaveSnapshot(bounded(t), source.Conn(t, source.Endpoints()[0]), snapshot))
+	sim.Parallel(t, func(t *testing.T) {
+		source, snapshot := framework.Standalone(t, framework.Options{}), filepath.Join(t.TempDir(), "snapshot.db")
+		newClient(source.Conn(t, source.Endpoints()[0])).put(t, "saved").ok(t)
+		require.NoError(t, harness.SaveSnapshot(bounded(t), source.Conn(t, source.Endpoints()[0]), snapshot))
 
-	restore := func(tb testing.TB, _ string, flags []string) {
-		tb.Helper()
-		args := []string{"snapshot", "restore", snapshot}
-		for name := range strings.FieldsSeq("name data-dir initial-cluster initial-advertise-peer-urls") {
-			if i := slices.Index(flags, "--"+name); i >= 0 {
-				args = append(args, flags[i:i+2]...)
+		restore := func(tb testing.TB, _ string, flags []string) {
+			tb.Helper()
+			args := []string{"snapshot", "restore", snapshot}
+			for name := range strings.FieldsSeq("name data-dir initial-cluster initial-advertise-peer-urls") {
+				if i := slices.Index(flags, "--"+name); i >= 0 {
+					args = append(args, flags[i:i+2]...)
+				}
 			}
+			output, code := harness.Holdfast(tb, args...)
+			require.Zero(tb, code, output)
 		}
-		output, code := harness.Holdfast(tb, args...)
-		require.Zero(tb, code, output)
-	}
-	c := framework.Standalone(t, framework.Options{Before: restore, Args: []string{initialPassword(t, "first")}})
-	requireClosed(t, c, c.Endpoints()[0], "first")
-	require.Len(t, try(harness.Login(t, "root", "first", c.Endpoints()...).Get(bounded(t), "saved")).ok(t).Kvs, 1)
+		c := framework.Standalone(t, framework.Options{Before: restore, Args: []string{initialPassword(t, "first")}})
+		requireClosed(t, c, c.Endpoints()[0], "first")
+		require.Len(t, try(harness.Login(t, "root", "first", c.Endpoints()...).Get(bounded(t), "saved")).ok(t).Kvs, 1)
+	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func stop(t *testing.T, c *framework.Cluster, name string) {
@@ -30,36 +31,37 @@ func requireWatchedWrite(t *testing.T, client *clientv3.Client) {
 }
 
 func TestAuthNeedsASecretInEveryProcess(t *testing.T) {
-	t.Parallel()
-	c := framework.Split(t, framework.Options{WithoutSecret: true, Without: []string{"hub2", "lease2"}})
-	client := c.Client(t)
-	must(client.UserAdd(t.Context(), "root", "password"))
-	must(client.UserGrantRole(t.Context(), "root", "root"))
-	secret := filepath.Join(t.TempDir(), "secret")
-	// The callers get the secret first, and then nothing is refused.
-	for _, name := range []string{"proxy1", "proxy2", "hub1", "lease1", "n1", "n2", "n3"} {
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Split(t, framework.Options{WithoutSecret: true, Without: []string{"hub2", "lease2"}})
+		client := c.Client(t)
+		must(client.UserAdd(t.Context(), "root", "password"))
+		must(client.UserGrantRole(t.Context(), "root", "root"))
+		secret := filepath.Join(t.TempDir(), "secret")
+		// The callers get the secret first, and then nothing is refused.
+		for _, name := range []string{"proxy1", "proxy2", "hub1", "lease1", "n1", "n2", "n3"} {
+			require.Eventually(t, func() bool {
+				_, err := client.AuthEnable(t.Context())
+				require.Error(t, err)
+				return strings.Contains(err.Error(), "--cluster-secret-file")
+			}, timeout, tick)
+			stop(t, c, name)
+			c.Restart(t, name, "--cluster-secret-file="+secret, "--create-cluster-secret=true")
+			requireWatchedWrite(t, client)
+		}
+		must(client.AuthEnable(t.Context()))
+		root := harness.Login(t, "root", "password", c.Endpoints()...)
+		requireWatchedWrite(t, root)
 		require.Eventually(t, func() bool {
-			_, err := client.AuthEnable(t.Context())
-			require.Error(t, err)
-			return strings.Contains(err.Error(), "--cluster-secret-file")
+			output, code := harness.Holdfast(t, "status", "--endpoints", c.Endpoints()[0], "--user", "root:password")
+			return code == 0 && strings.Contains(output, "changes use direct streams")
 		}, timeout, tick)
-		stop(t, c, name)
-		c.Restart(t, name, "--cluster-secret-file="+secret, "--create-cluster-secret=true")
-		requireWatchedWrite(t, client)
-	}
-	must(client.AuthEnable(t.Context()))
-	root := harness.Login(t, "root", "password", c.Endpoints()...)
-	requireWatchedWrite(t, root)
-	require.Eventually(t, func() bool {
-		output, code := harness.Holdfast(t, "status", "--endpoints", c.Endpoints()[0], "--user", "root:password")
-		return code == 0 && strings.Contains(output, "changes use direct streams")
-	}, timeout, tick)
 
-	stop(t, c, "n3")
-	code, output := c.Exits(t, "n3")
-	require.Equal(t, failure.ExitInput, code)
-	require.Contains(t, output, "auth is enabled: the peer URL "+c.PeerURL("n3"))
-	require.Contains(t, output, "--cluster-secret-file")
+		stop(t, c, "n3")
+		code, output := c.Exits(t, "n3")
+		require.Equal(t, failure.ExitInput, code)
+		require.Contains(t, output, "auth is enabled: the peer URL "+c.PeerURL("n3"))
+		require.Contains(t, output, "--cluster-secret-file")
+	})
 }
 
 func TestAProxyThatRequiresCertificatesDoesNotStartBesideAnOpenPort(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,9 +18,12 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/holdfastdb/holdfast/tests/internal/dial"
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
@@ -61,8 +63,7 @@ func exercise(t *testing.T, client *clientv3.Client) {
 // run runs a program and returns its combined output.
 func run(t *testing.T, program string, args ...string) (string, error) {
 	t.Helper()
-	output, err := exec.CommandContext(bounded(t), framework.Program(t, program), args...).CombinedOutput()
-	return string(output), err
+	return launch.CombinedOutput(bounded(t), framework.Program(t, program), args...)
 }
 
 // awaitHealthy waits until `holdfast status` finds nothing down, and returns its output.
@@ -126,20 +127,23 @@ func TestMutualTLSOnEveryHop(t *testing.T) {
 
 func TestJoiningFromASnapshot(t *testing.T) {
 	need.FullRun(t)
-	t.Parallel()
-	c := framework.Standalone(t, framework.Options{TLS: true, Args: []string{"--snapshot-count=5", "--snapshot-catchup-entries=1"}})
-	client := c.Client(t)
-	truncated := regexp.MustCompile(`(?m)^holdfast_raft_log_begins_index \d\d`)
-	require.Eventually(t, func() bool { // the log is truncated after the database has committed
-		_, err := client.Put(bounded(t), "key", "value")
-		_, metrics := c.Get(t, c.ClientURL("s1")+"/metrics")
-		return err == nil && truncated.MatchString(metrics)
-	}, timeout, time.Millisecond)
-	added, err := client.MemberAddAsLearner(bounded(t), []string{c.Reserve(t, "s2")})
-	require.NoError(t, err)
-	c.Join(t, "s2", added.Members)
-	_, metrics := c.Get(t, c.ClientURL("s2")+"/metrics")
-	require.Regexp(t, `(?m)^etcd_network_snapshot_receive_success\{.*\} [1-9]`, metrics)
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Standalone(t, framework.Options{
+			TLS: true, Args: []string{"--snapshot-count=5", "--snapshot-catchup-entries=1"},
+		})
+		client := c.Client(t)
+		truncated := regexp.MustCompile(`(?m)^holdfast_raft_log_begins_index \d\d`)
+		require.Eventually(t, func() bool { // the log is truncated after the database has committed
+			_, err := client.Put(bounded(t), "key", "value")
+			_, metrics := c.Get(t, c.ClientURL("s1")+"/metrics")
+			return err == nil && truncated.MatchString(metrics)
+		}, timeout, time.Millisecond)
+		added, err := client.MemberAddAsLearner(bounded(t), []string{c.Reserve(t, "s2")})
+		require.NoError(t, err)
+		c.Join(t, "s2", added.Members)
+		_, metrics := c.Get(t, c.ClientURL("s2")+"/metrics")
+		require.Regexp(t, `(?m)^etcd_network_snapshot_receive_success\{.*\} [1-9]`, metrics)
+	})
 }
 
 // checkInnerPorts checks that the admin ports and NATS of a split system work, and that no peer port
@@ -167,7 +171,7 @@ func probe(t *testing.T, url string, config *tls.Config) error {
 	if len(config.Certificates) > 0 { // present it even if the server does not list its CA
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &config.Certificates[0], nil }
 	}
-	conn, err := (&tls.Dialer{Config: config}).DialContext(bounded(t), "tcp", framework.HostPort(t, url))
+	conn, err := dial.TLS(bounded(t), framework.HostPort(t, url), config)
 	if err != nil {
 		return err
 	}

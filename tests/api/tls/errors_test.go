@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func TestBadFilesPreventTheStart(t *testing.T) {
@@ -72,20 +73,22 @@ func TestSharedDataDirectoryIsReported(t *testing.T) {
 
 func TestWrongCANamesThePeer(t *testing.T) {
 	need.FullRun(t)
-	t.Parallel()
-	c := framework.StandaloneCluster(t, framework.Options{TLS: true})
-	stop(t, c, "s3")
-	foreign := framework.NewCredentials(t)
-	c.Redefine("s3", withFlags("--peer-trusted-ca-file="+foreign.PeerCAFile))
-	c.Launch(t, "s3")
-	awaitOutput(t, c, "s3 |", "member unreachable", "TLS with "+framework.HostPort(t, c.PeerURL("s1")), "certificate signed by unknown authority")
-	awaitOutput(t, c, "s3 |", "TLS handshake failed", "certificate signed by unknown authority")
-	exercise(t, c.ClientAt(t, c.ClientURL("s1")))
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.StandaloneCluster(t, framework.Options{TLS: true})
+		stop(t, c, "s3")
+		foreign := framework.NewCredentials(t)
+		c.Redefine("s3", withFlags("--peer-trusted-ca-file="+foreign.PeerCAFile))
+		c.Launch(t, "s3")
+		awaitOutput(t, c, "s3 |", "member unreachable", "TLS with "+framework.HostPort(t, c.PeerURL("s1")),
+			"certificate signed by unknown authority")
+		awaitOutput(t, c, "s3 |", "TLS handshake failed", "certificate signed by unknown authority")
+		exercise(t, c.ClientAt(t, c.ClientURL("s1")))
 
-	output, err := run(t, "holdfast", "status", "--endpoints", c.ClientURL("s1"), "--cacert", foreign.ClientCAFile)
-	require.Error(t, err)
-	require.Contains(t, output, c.ClientURL("s1"))
-	require.Contains(t, output, "certificate signed by unknown authority")
+		output, err := run(t, "holdfast", "status", "--endpoints", c.ClientURL("s1"), "--cacert", foreign.ClientCAFile)
+		require.Error(t, err)
+		require.Contains(t, output, c.ClientURL("s1"))
+		require.Contains(t, output, "certificate signed by unknown authority")
+	})
 }
 
 // The health command of a service calls an https metrics port, whose certificate names no local address.

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // withFlags appends flags to a process's arguments, where they override earlier ones.
@@ -116,51 +117,55 @@ func (m *migration) finish(peers ...string) {
 
 func TestMovingStandaloneMembersToTLS(t *testing.T) {
 	need.FullRun(t)
-	t.Parallel()
-	m := newMigration(t, framework.StandaloneCluster(t, framework.Options{}))
-	members := m.Processes()
-	for _, name := range members {
-		m.restart(name, append(m.certificateFlags(), m.addClientURL(name))...)
-	}
-	for _, name := range members {
-		m.moveMember(name)
-	}
-	m.connect([]string{m.clientURLs["s1"], m.clientURLs["s2"], m.clientURLs["s3"]})
-	for _, name := range members {
-		url := m.clientURLs[name]
-		m.Redefine(name, func(p *runner.Process) { p.Ready, p.ReadyTLS = url+"/health", m.secured.TLSConfig(t, "") })
-		m.restart(name, "--listen-client-urls="+url, "--advertise-client-urls="+url)
-	}
-	m.finish(members...)
+	sim.Parallel(t, func(t *testing.T) {
+		m := newMigration(t, framework.StandaloneCluster(t, framework.Options{}))
+		members := m.Processes()
+		for _, name := range members {
+			m.restart(name, append(m.certificateFlags(), m.addClientURL(name))...)
+		}
+		for _, name := range members {
+			m.moveMember(name)
+		}
+		m.connect([]string{m.clientURLs["s1"], m.clientURLs["s2"], m.clientURLs["s3"]})
+		for _, name := range members {
+			url := m.clientURLs[name]
+			m.Redefine(name, func(p *runner.Process) { p.Ready, p.ReadyTLS = url+"/health", m.secured.TLSConfig(t, "") })
+			m.restart(name, "--listen-client-urls="+url, "--advertise-client-urls="+url)
+		}
+		m.finish(members...)
+	})
 }
 
 func TestMovingTheSplitSystemToTLS(t *testing.T) {
 	need.FullRun(t)
-	t.Parallel()
-	m := newMigration(t, framework.Split(t, framework.Options{}))
-	nodes, services, proxies := []string{"n1", "n2", "n3"}, []string{"hub1", "hub2", "lease1", "lease2"}, []string{"proxy1", "proxy2"}
-	plain := m.PeerURL("n1") + "," + m.PeerURL("n2") + "," + m.PeerURL("n3")
-	for _, name := range slices.Concat(nodes, services, proxies) {
-		flags := m.certificateFlags()
-		if !slices.Contains(nodes, name) {
-			flags = append(flags, "--consensus-endpoints="+plain+","+secure(plain))
+	sim.Parallel(t, func(t *testing.T) {
+		m := newMigration(t, framework.Split(t, framework.Options{}))
+		nodes, proxies := []string{"n1", "n2", "n3"}, []string{"proxy1", "proxy2"}
+		services := []string{"hub1", "hub2", "lease1", "lease2"}
+		plain := m.PeerURL("n1") + "," + m.PeerURL("n2") + "," + m.PeerURL("n3")
+		for _, name := range slices.Concat(nodes, services, proxies) {
+			flags := m.certificateFlags()
+			if !slices.Contains(nodes, name) {
+				flags = append(flags, "--consensus-endpoints="+plain+","+secure(plain))
+			}
+			if slices.Contains(proxies, name) {
+				flags = append(flags, m.addClientURL(name))
+			}
+			m.restart(name, flags...)
 		}
-		if slices.Contains(proxies, name) {
-			flags = append(flags, m.addClientURL(name))
+		clientURLs := []string{m.clientURLs["proxy1"], m.clientURLs["proxy2"]}
+		for _, name := range nodes {
+			m.moveMember(name, "--listen-admin-urls="+secure(m.AdminURL(name)),
+				"--advertise-client-urls="+strings.Join(clientURLs, ","))
 		}
-		m.restart(name, flags...)
-	}
-	clientURLs := []string{m.clientURLs["proxy1"], m.clientURLs["proxy2"]}
-	for _, name := range nodes {
-		m.moveMember(name, "--listen-admin-urls="+secure(m.AdminURL(name)), "--advertise-client-urls="+strings.Join(clientURLs, ","))
-	}
-	for _, name := range services {
-		url := secure(m.PeerURL(name))
-		m.restart(name, "--listen-peer-urls="+url, "--advertise-peer-urls="+url, "--consensus-endpoints="+secure(plain))
-	}
-	m.connect(clientURLs)
-	for _, name := range proxies {
-		m.restart(name, "--listen-client-urls="+m.clientURLs[name], "--consensus-endpoints="+secure(plain))
-	}
-	m.finish(slices.Concat(nodes, services)...)
+		for _, name := range services {
+			url := secure(m.PeerURL(name))
+			m.restart(name, "--listen-peer-urls="+url, "--advertise-peer-urls="+url, "--consensus-endpoints="+secure(plain))
+		}
+		m.connect(clientURLs)
+		for _, name := range proxies {
+			m.restart(name, "--listen-client-urls="+m.clientURLs[name], "--consensus-endpoints="+secure(plain))
+		}
+		m.finish(slices.Concat(nodes, services)...)
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // reloadTimeout is the documented time until a changed file is in effect.
@@ -22,39 +23,41 @@ const reloadTimeout = 5 * time.Second
 
 func TestReplacingThePeerCA(t *testing.T) {
 	need.FullRun(t)
-	t.Parallel()
-	c := framework.Split(t, framework.Options{TLS: true})
-	files, client := c.Credentials, c.Client(t)
-	oldCA, newCA := files.PeerCA, must(certs.NewAuthority(certs.Request{CommonName: "new"}))
-	oldPeer, newPeer := presenting(must(oldCA.Issue(certs.Request{}))), presenting(must(newCA.Issue(certs.Request{})))
-	everywhere := func(holds func(url string) bool) {
-		t.Helper()
-		require.Eventually(t, func() bool {
-			return !slices.ContainsFunc([]string{"n1", "n2", "n3", "hub1", "hub2", "lease1", "lease2"}, func(name string) bool { return !holds(c.PeerURL(name)) })
-		}, reloadTimeout, tick)
-	}
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Split(t, framework.Options{TLS: true})
+		files, client := c.Credentials, c.Client(t)
+		oldCA, newCA := files.PeerCA, must(certs.NewAuthority(certs.Request{CommonName: "new"}))
+		oldPeer, newPeer := presenting(must(oldCA.Issue(certs.Request{}))), presenting(must(newCA.Issue(certs.Request{})))
+		everywhere := func(holds func(url string) bool) {
+			t.Helper()
+			require.Eventually(t, func() bool {
+				return !slices.ContainsFunc([]string{"n1", "n2", "n3", "hub1", "hub2", "lease1", "lease2"},
+					func(name string) bool { return !holds(c.PeerURL(name)) })
+			}, reloadTimeout, tick)
+		}
 
-	require.NoError(t, os.WriteFile(files.PeerCAFile, slices.Concat(oldCA.Pair().Cert, newCA.Pair().Cert), 0o600))
-	everywhere(func(url string) bool { return probe(t, url, newPeer) == nil })
+		require.NoError(t, os.WriteFile(files.PeerCAFile, slices.Concat(oldCA.Pair().Cert, newCA.Pair().Cert), 0o600))
+		everywhere(func(url string) bool { return probe(t, url, newPeer) == nil })
 
-	require.NoError(
-		t, must(newCA.Issue(certs.Request{Hosts: []string{"127.0.0.1"}})).Write(files.PeerCertFile, files.PeerKeyFile),
-	)
-	verifying := newPeer.Clone()
-	verifying.InsecureSkipVerify, verifying.RootCAs = false, x509.NewCertPool()
-	verifying.RootCAs.AppendCertsFromPEM(newCA.Pair().Cert)
-	everywhere(func(url string) bool { return probe(t, url, verifying) == nil })
+		require.NoError(
+			t, must(newCA.Issue(certs.Request{Hosts: []string{"127.0.0.1"}})).Write(files.PeerCertFile, files.PeerKeyFile),
+		)
+		verifying := newPeer.Clone()
+		verifying.InsecureSkipVerify, verifying.RootCAs = false, x509.NewCertPool()
+		verifying.RootCAs.AppendCertsFromPEM(newCA.Pair().Cert)
+		everywhere(func(url string) bool { return probe(t, url, verifying) == nil })
 
-	require.NoError(t, os.WriteFile(files.PeerCAFile, newCA.Pair().Cert, 0o600))
-	everywhere(func(url string) bool { return probe(t, url, oldPeer) != nil })
+		require.NoError(t, os.WriteFile(files.PeerCAFile, newCA.Pair().Cert, 0o600))
+		everywhere(func(url string) bool { return probe(t, url, oldPeer) != nil })
 
-	// The processes that keep running must dial these with the new CA and certificate.
-	for _, name := range []string{"n1", "hub1", "lease1"} {
-		stop(t, c, name)
-		c.Start(t, name)
-	}
-	awaitHealthy(t, c.Endpoints()[0], c.TLSFlags(t, "")...)
-	exercise(t, client)
+		// The processes that keep running must dial these with the new CA and certificate.
+		for _, name := range []string{"n1", "hub1", "lease1"} {
+			stop(t, c, name)
+			c.Start(t, name)
+		}
+		awaitHealthy(t, c.Endpoints()[0], c.TLSFlags(t, "")...)
+		exercise(t, client)
+	})
 }
 
 func TestHalfWrittenFilesLeaveTheOldOnesInForce(t *testing.T) {

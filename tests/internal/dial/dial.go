@@ -2,6 +2,7 @@
 package dial
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"net"
@@ -33,4 +34,25 @@ func Target(hostPort string) string {
 // Transport returns an HTTP transport that dials from the caller's host. config may be nil.
 func Transport(config *tls.Config) *http.Transport {
 	return &http.Transport{TLSClientConfig: config, DialContext: host.Current().Dial}
+}
+
+// TLS connects from the caller's host and completes the handshake. Like tls.Dial, it expects the host of the
+// address in the server's certificate, unless config has a ServerName.
+func TLS(ctx context.Context, hostPort string, config *tls.Config) (*tls.Conn, error) {
+	name, _, err := net.SplitHostPort(hostPort)
+	if err != nil {
+		return nil, err
+	}
+	plain, err := host.Current().Dial(ctx, "tcp", hostPort)
+	if err != nil {
+		return nil, err
+	}
+	config = config.Clone()
+	config.ServerName = cmp.Or(config.ServerName, name)
+	conn := tls.Client(plain, config)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = plain.Close()
+		return nil, err
+	}
+	return conn, nil
 }

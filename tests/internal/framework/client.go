@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/tests/internal/dial"
 	"github.com/holdfastdb/holdfast/tests/internal/strict"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
 const (
@@ -97,6 +98,9 @@ func connect(
 // "etcdctl" to Main.
 func (c *Cluster) Etcdctl(tb testing.TB, args ...string) (stdout, stderr string, err error) {
 	tb.Helper()
+	if world.Current() != nil {
+		tb.Fatal("etcdctl would dial real sockets, so it cannot reach a simulated cluster: use clientv3 or real processes")
+	}
 	ctx, cancel := context.WithTimeout(tb.Context(), time.Minute)
 	defer cancel()
 	args = slices.Concat([]string{"--endpoints", strings.Join(c.Endpoints(), ",")}, c.TLSFlags(tb, ""), args)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -18,6 +17,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 const (
@@ -34,7 +36,8 @@ func withBalance(t *testing.T) (*framework.Cluster, string) {
 	c := framework.Standalone(t, framework.Options{})
 	_, err := c.Client(t).Put(bounded(t), "account", rightValue+padding())
 	require.NoError(t, err)
-	etcdctl(t, c.ClientURL("s1"), "snapshot", "save", filepath.Join(t.TempDir(), "db")) // commits
+	saved := filepath.Join(t.TempDir(), "db")
+	require.NoError(t, harness.SaveSnapshot(bounded(t), c.Conn(t, c.ClientURL("s1")), saved)) // commits
 	return c, filepath.Join(c.Data, "s1", "member", "snap", "db")
 }
 
@@ -56,29 +59,30 @@ func changeBalance(t *testing.T, path string) {
 
 func defragmentOffline(t *testing.T, c *framework.Cluster) {
 	t.Helper()
-	output, err := exec.CommandContext(bounded(t), framework.Program(t, "etcdutl"), "defrag", "--data-dir", filepath.Join(c.Data, "s1")).CombinedOutput()
+	dir := filepath.Join(c.Data, "s1")
+	output, err := launch.CombinedOutput(bounded(t), framework.Program(t, "etcdutl"), "defrag", "--data-dir", dir)
 	require.NoError(t, err, "%s", output)
 }
 
 func TestAnOfflineDefragmentationIsNoDamage(t *testing.T) {
-	t.Parallel()
-	c, database := withBalance(t)
-	c.Kill(t, "s1", syscall.SIGTERM)
-	c.Wait(t, "s1")
-	defragmentOffline(t, c)
-	output, code := holdfast(t, nil, "snapshot", "status", database)
-	require.Zero(t, code, output)
-	c.Start(t, "s1")
-	got, err := c.Client(t).Get(bounded(t), "account")
-	require.NoError(t, err)
-	require.Equal(t, rightValue+padding(), string(got.Kvs[0].Value))
+	sim.Parallel(t, func(t *testing.T) {
+		c, database := withBalance(t)
+		c.Kill(t, "s1", syscall.SIGTERM)
+		c.Wait(t, "s1")
+		defragmentOffline(t, c)
+		output, code := holdfast(t, nil, "snapshot", "status", database)
+		require.Zero(t, code, output)
+		c.Start(t, "s1")
+		got, err := c.Client(t).Get(bounded(t), "account")
+		require.NoError(t, err)
+		require.Equal(t, rightValue+padding(), string(got.Kvs[0].Value))
+	})
 }
 
 func TestAValueThatChangedWhileStoppedIsNotServed(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"stopped", "killed", "defragmented by etcdutl"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, kind, func(t *testing.T) {
 			c, database := withBalance(t)
 			signal := syscall.SIGTERM
 			if kind == "killed" {
@@ -116,27 +120,29 @@ func TestAValueThatChangedWhileStoppedIsNotServed(t *testing.T) {
 }
 
 func TestTheScrubFindsAChangedValueThatNoOneReads(t *testing.T) {
-	t.Parallel()
-	c, database := withBalance(t)
-	url := c.ClientURL("s1")
-	require.EventuallyWithT(t, func(collect *assert.CollectT) { // the services announce their health periodically
-		output, _ := holdfast(t, nil, "status", "--endpoints", url)
-		assert.Regexp(collect, `VERIFIED +HEALTH\ns1 .* \d+s ago +healthy`, output)
-	}, timeout, poll)
-	output, _ := holdfast(t, nil, "status", "--endpoints", url, "-w", "json")
-	var overview struct {
-		Processes []struct {
-			Verified time.Time `json:"verified"`
-		} `json:"processes"`
-	}
-	require.NoError(t, json.NewDecoder(strings.NewReader(output)).Decode(&overview))
-	require.WithinDuration(t, time.Now(), overview.Processes[0].Verified, timeout)
-	require.Regexp(t, `\nholdfast_store_verified_timestamp_seconds [1-9]`, httpBody(t, url+"/metrics"))
+	sim.Parallel(t, func(t *testing.T) {
+		c, database := withBalance(t)
+		url := c.ClientURL("s1")
+		require.EventuallyWithT(t, func(collect *assert.CollectT) { // the services announce their health periodically
+			output, _ := holdfast(t, nil, "status", "--endpoints", url)
+			assert.Regexp(collect, `VERIFIED +HEALTH\ns1 .* \d+s ago +healthy`, output)
+		}, timeout, poll)
+		output, _ := holdfast(t, nil, "status", "--endpoints", url, "-w", "json")
+		var overview struct {
+			Processes []struct {
+				Verified time.Time `json:"verified"`
+			} `json:"processes"`
+		}
+		require.NoError(t, json.NewDecoder(strings.NewReader(output)).Decode(&overview))
+		require.WithinDuration(t, time.Now(), overview.Processes[0].Verified, timeout)
+		require.Regexp(t, `\nholdfast_store_verified_timestamp_seconds [1-9]`, httpBody(t, url+"/metrics"))
 
-	changeBalance(t, database)
-	require.Eventually(t, func() bool { return strings.Contains(httpBody(t, url+"/health"), "the database is damaged") }, timeout, poll)
-	for _, options := range [][]clientv3.OpOption{nil, {clientv3.WithSerializable()}} {
-		_, err := c.Client(t).Get(bounded(t), "account", options...)
-		require.Equal(t, codes.DataLoss, status.Code(err), "%v", err)
-	}
+		changeBalance(t, database)
+		require.Eventually(t, func() bool { return strings.Contains(httpBody(t, url+"/health"), "the database is damaged") },
+			timeout, poll)
+		for _, options := range [][]clientv3.OpOption{nil, {clientv3.WithSerializable()}} {
+			_, err := c.Client(t).Get(bounded(t), "account", options...)
+			require.Equal(t, codes.DataLoss, status.Code(err), "%v", err)
+		}
+	})
 }

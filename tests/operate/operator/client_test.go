@@ -9,15 +9,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 // holdfast runs a command with only the given variables, and returns its output and exit code.
 func holdfast(t *testing.T, env []string, args ...string) (string, int) {
 	t.Helper()
-	cmd := exec.CommandContext(bounded(t), framework.Program(t, "holdfast"), args...)
+	cmd := exec.Command(framework.Program(t, "holdfast"), args...)
 	cmd.Env = append(slices.Clone(env), "ETCDCTL_COMMAND_TIMEOUT=30s", "ETCDCTL_DIAL_TIMEOUT=30s")
-	output, _ := cmd.CombinedOutput()
-	return string(output), cmd.ProcessState.ExitCode()
+	var output strings.Builder
+	cmd.Stdout, cmd.Stderr = &output, &output
+	err := launch.Run(bounded(t), cmd)
+	return output.String(), launch.ExitCode(err)
 }
 
 func TestCtl(t *testing.T) {

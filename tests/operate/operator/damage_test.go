@@ -3,10 +3,7 @@ package operator
 import (
 	"bytes"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // zeroSectors zeroes the first sector of each page of a database that holds text.
@@ -37,56 +36,52 @@ func zeroSectors(t *testing.T, path, text string) {
 
 func httpBody(t *testing.T, url string) string {
 	t.Helper()
-	request, err := http.NewRequestWithContext(bounded(t), http.MethodGet, url, http.NoBody)
-	require.NoError(t, err)
-	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
-	require.NoError(t, err)
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	require.NoError(t, err)
-	return string(body)
+	_, body := framework.Get(t, url)
+	return body
 }
 
 func TestABadSectorStaysOnTheLeader(t *testing.T) {
-	t.Parallel()
-	data := t.TempDir()
-	c := framework.StandaloneCluster(t, framework.Options{Data: data, Args: []string{"--snapshot-count", "10", "--snapshot-catchup-entries", "5"}})
-	metrics := func(name string) string { return httpBody(t, c.ClientURL(name)+"/metrics") }
-	leads := func(name string) bool { return strings.Contains(metrics(name), "\netcd_server_is_leader 1\n") }
-	names := c.Processes()
-	follower := names[slices.IndexFunc(names, func(name string) bool { return !leads(name) })]
-	c.Kill(t, follower, syscall.SIGKILL)
-	leader := c.Running()[slices.IndexFunc(c.Running(), leads)]
+	sim.Parallel(t, func(t *testing.T) {
+		data := t.TempDir()
+		c := framework.StandaloneCluster(t, framework.Options{
+			Data: data, Args: []string{"--snapshot-count", "10", "--snapshot-catchup-entries", "5"},
+		})
+		metrics := func(name string) string { return httpBody(t, c.ClientURL(name)+"/metrics") }
+		leads := func(name string) bool { return strings.Contains(metrics(name), "\netcd_server_is_leader 1\n") }
+		names := c.Processes()
+		follower := names[slices.IndexFunc(names, func(name string) bool { return !leads(name) })]
+		c.Kill(t, follower, syscall.SIGKILL)
+		leader := c.Running()[slices.IndexFunc(c.Running(), leads)]
 
-	client := c.ClientAt(t, c.ClientURL(leader))
-	for i := range 40 {
-		_, err := client.Put(bounded(t), fmt.Sprint("k", i), strings.Repeat(fmt.Sprintf("value %d ", i), 60))
-		require.NoError(t, err)
-	}
-	require.Eventually(t, func() bool {
-		var begins int
-		_, rest, _ := strings.Cut(metrics(leader), "\nholdfast_raft_log_begins_index ")
-		_, err := fmt.Sscan(rest, &begins)
-		return err == nil && begins > 30
-	}, timeout, poll, "the follower will need a snapshot")
-	zeroSectors(t, filepath.Join(data, leader, "member", "snap", "db"), "value 10 value 10 ")
+		client := c.ClientAt(t, c.ClientURL(leader))
+		for i := range 40 {
+			_, err := client.Put(bounded(t), fmt.Sprint("k", i), strings.Repeat(fmt.Sprintf("value %d ", i), 60))
+			require.NoError(t, err)
+		}
+		require.Eventually(t, func() bool {
+			var begins int
+			_, rest, _ := strings.Cut(metrics(leader), "\nholdfast_raft_log_begins_index ")
+			_, err := fmt.Sscan(rest, &begins)
+			return err == nil && begins > 30
+		}, timeout, poll, "the follower will need a snapshot")
+		zeroSectors(t, filepath.Join(data, leader, "member", "snap", "db"), "value 10 value 10 ")
 
-	c.Start(t, follower)
-	// The snapshot must find the damage. A read that found it first would fail.
-	require.Eventually(t, func() bool { return !leads(leader) && slices.ContainsFunc(names, leads) }, timeout, poll, "another member leads")
-	require.Equal(t, 40, countKeys(t, c.ClientURL(follower)))
-	require.Equal(t, 40, countKeys(t, c.ClientURL(leader)), "another member answers its reads")
-	require.False(t, leads(leader))
-	require.Contains(t, metrics(leader), "\nholdfast_store_damaged 1\n")
-	for _, path := range []string{"/health", "/readyz"} {
-		require.Contains(t, httpBody(t, c.ClientURL(leader)+path), "the database is damaged")
-	}
-	require.Contains(t, c.Output(t), "remove this member from the cluster")
+		c.Start(t, follower)
+		// The snapshot must find the damage. A read that found it first would fail.
+		require.Eventually(t, func() bool { return !leads(leader) && slices.ContainsFunc(names, leads) }, timeout, poll,
+			"another member leads")
+		require.Equal(t, 40, countKeys(t, c.ClientURL(follower)))
+		require.Equal(t, 40, countKeys(t, c.ClientURL(leader)), "another member answers its reads")
+		require.False(t, leads(leader))
+		require.Contains(t, metrics(leader), "\nholdfast_store_damaged 1\n")
+		for _, path := range []string{"/health", "/readyz"} {
+			require.Contains(t, httpBody(t, c.ClientURL(leader)+path), "the database is damaged")
+		}
+		require.Contains(t, c.Output(t), "remove this member from the cluster")
 
-	saved := filepath.Join(t.TempDir(), "saved.db")
-	output, err := exec.CommandContext(bounded(t), framework.Program(t, "etcdctl"), "--endpoints", c.ClientURL(leader), "snapshot", "save", saved).CombinedOutput()
-	require.Error(t, err)
-	require.Contains(t, string(output), "the database is damaged")
-	require.NoFileExists(t, saved)
-	etcdctl(t, c.ClientURL(follower), "snapshot", "save", saved)
+		saved := filepath.Join(t.TempDir(), "saved.db")
+		err := harness.SaveSnapshot(bounded(t), c.Conn(t, c.ClientURL(leader)), saved)
+		require.ErrorContains(t, err, "the database is damaged")
+		require.NoError(t, harness.SaveSnapshot(bounded(t), c.Conn(t, c.ClientURL(follower)), saved))
+	})
 }

@@ -18,6 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 type starter = func(testing.TB, framework.Options) *framework.Cluster
@@ -26,6 +27,14 @@ func inEach(t *testing.T, systems map[string]starter, test func(*testing.T, star
 	t.Helper()
 	for name, start := range systems {
 		t.Run(name, func(t *testing.T) { test(t, start) })
+	}
+}
+
+// inEachSimulated is like inEach, but runs the subtests in parallel, and all except etcd's in simulated time.
+func inEachSimulated(t *testing.T, systems map[string]starter, test func(*testing.T, starter)) {
+	t.Helper()
+	for name, start := range systems {
+		sim.RunIf(t, name != "etcd", name, func(t *testing.T) { test(t, start) })
 	}
 }
 
@@ -107,7 +116,8 @@ func TestHashKVAfterCompactionsEqualsEtcds(t *testing.T) {
 func TestEtcdsLogLinesOfMembership(t *testing.T) {
 	t.Parallel()
 	const accepted, removed = "established TCP streaming connection with remote peer", "the member has been permanently removed from the cluster"
-	inEach(t, map[string]starter{"standalone": framework.StandaloneCluster, "split": framework.Split}, func(t *testing.T, start starter) {
+	systems := map[string]starter{"standalone": framework.StandaloneCluster, "split": framework.Split}
+	inEachSimulated(t, systems, func(t *testing.T, start starter) {
 		c := start(t, framework.Options{})
 		client := c.ClientAt(t, c.Endpoints()[0])
 		list, err := client.MemberList(bounded(t))
@@ -141,8 +151,7 @@ func TestEtcdsLogLinesOfMembership(t *testing.T) {
 func TestEtcdsLogLinesOfLeadersCompactionsAndSlowRequests(t *testing.T) {
 	t.Parallel()
 	systems := map[string]starter{"etcd": framework.EtcdCluster, "standalone": framework.StandaloneCluster}
-	inEach(t, systems, func(t *testing.T, start starter) {
-		t.Parallel()
+	inEachSimulated(t, systems, func(t *testing.T, start starter) {
 		c := start(t, framework.Options{Args: []string{"--log-level=info", "--warning-apply-duration=1ns"}})
 		logged := func(pattern string) (count int) {
 			t.Helper()

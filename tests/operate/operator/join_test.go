@@ -24,6 +24,14 @@ func flag(flags []string, name string) string { return flags[slices.Index(flags,
 
 func byName(url string) string { return strings.Replace(url, "127.0.0.1", "localhost", 1) }
 
+// memberIn is like member, and names the data directory that a member in dir has by default. A simulated process has no
+// working directory of its own.
+func memberIn(t *testing.T, dir, name string) (flags []string, client string) {
+	t.Helper()
+	flags, client = member(t, name)
+	return append(flags, "--data-dir", filepath.Join(dir, name+".holdfast")), client
+}
+
 func addLearner(t *testing.T, client, peer string) uint64 {
 	t.Helper()
 	cluster := pb.NewClusterClient(framework.Dial(t, framework.HostPort(t, client)))
@@ -33,26 +41,27 @@ func addLearner(t *testing.T, client, peer string) uint64 {
 }
 
 func TestJoinWithoutExistingStateSaysWhatToDo(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	first, client := member(t, "m1")
-	start(t, dir, nil, "holdfast", first...).Await(t, "holdfast: ready")
-	second, _ := member(t, "m2")
-	second = append(second, "--initial-cluster", flag(first, "--initial-cluster")+","+flag(second, "--initial-cluster"))
+	sim.Parallel(t, func(t *testing.T) {
+		dir := t.TempDir()
+		first, client := memberIn(t, dir, "m1")
+		start(t, dir, nil, "holdfast", first...).Await(t, "holdfast: ready")
+		second, _ := memberIn(t, dir, "m2")
+		second = append(second, "--initial-cluster", flag(first, "--initial-cluster")+","+flag(second, "--initial-cluster"))
 
-	p := start(t, dir, nil, "holdfast", second...)
-	require.Equal(t, 1, p.ExitCode(t))
-	require.Equal(t, 1, strings.Count(p.Output(), "\n"), p.Output())
-	require.Contains(t, p.Output(), "etcdctl member add m2")
+		p := start(t, dir, nil, "holdfast", second...)
+		require.Equal(t, 1, p.ExitCode(t))
+		require.Equal(t, 1, strings.Count(p.Output(), "\n"), p.Output())
+		require.Contains(t, p.Output(), "etcdctl member add m2")
 
-	addLearner(t, client, flag(second, "--listen-peer-urls"))
-	p = start(t, dir, nil, "holdfast", second...)
-	require.Equal(t, 1, p.ExitCode(t))
-	require.Equal(t, 1, strings.Count(p.Output(), "\n"), p.Output())
-	require.Contains(t, p.Output(), "start it with --initial-cluster-state existing")
-	require.NoDirExists(t, filepath.Join(dir, "m2.holdfast"))
+		addLearner(t, client, flag(second, "--listen-peer-urls"))
+		p = start(t, dir, nil, "holdfast", second...)
+		require.Equal(t, 1, p.ExitCode(t))
+		require.Equal(t, 1, strings.Count(p.Output(), "\n"), p.Output())
+		require.Contains(t, p.Output(), "start it with --initial-cluster-state existing")
+		require.NoDirExists(t, filepath.Join(dir, "m2.holdfast"))
 
-	start(t, dir, nil, "holdfast", append(second, "--initial-cluster-state", "existing")...).Await(t, "holdfast: ready")
+		start(t, dir, nil, "holdfast", append(second, "--initial-cluster-state", "existing")...).Await(t, "holdfast: ready")
+	})
 }
 
 // Each peer URL is given as a host name in one place and as an IP address in another. The learner is
@@ -60,7 +69,7 @@ func TestJoinWithoutExistingStateSaysWhatToDo(t *testing.T) {
 func TestGrowWithHostNamesAndAddresses(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	first, client := member(t, "m1")
+	first, client := memberIn(t, dir, "m1")
 	first = append(first, "--initial-cluster", byName(flag(first, "--initial-cluster")))
 	p := start(t, dir, nil, "holdfast", first...)
 	p.Await(t, "holdfast: ready")
@@ -69,7 +78,7 @@ func TestGrowWithHostNamesAndAddresses(t *testing.T) {
 	p.Await(t, "holdfast: ready")
 	require.NotContains(t, p.Output(), "other peer URLs")
 
-	second, secondClient := member(t, "m2")
+	second, secondClient := memberIn(t, dir, "m2")
 	id := addLearner(t, client, byName(flag(second, "--listen-peer-urls")))
 	second = append(second, "--initial-cluster-state", "existing",
 		"--initial-cluster", flag(first, "--initial-cluster")+","+flag(second, "--initial-cluster"))
@@ -87,25 +96,29 @@ func TestGrowWithHostNamesAndAddresses(t *testing.T) {
 
 // Raising the number of replicas of a StatefulSet starts the new members this way.
 func TestNewMembersDoNotFormASecondCluster(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	first, _ := member(t, "m0")
-	second, _ := member(t, "m1")
-	third, _ := member(t, "m2")
-	all := flag(first, "--initial-cluster") + "," + flag(second, "--initial-cluster") + "," + flag(third, "--initial-cluster")
-	second, third = append(second, "--initial-cluster", all), append(third, "--initial-cluster", all)
-	// m2 creates its data directory while it can reach no other member.
-	early := start(t, dir, nil, "holdfast", third...)
-	early.Await(t, "starting a new election")
-	stop(t, early)
-	start(t, dir, nil, "holdfast", first...).Await(t, "holdfast: ready")
+	sim.Parallel(t, func(t *testing.T) {
+		dir := t.TempDir()
+		first, _ := memberIn(t, dir, "m0")
+		second, _ := memberIn(t, dir, "m1")
+		third, _ := memberIn(t, dir, "m2")
+		all := flag(first, "--initial-cluster") + "," + flag(second, "--initial-cluster") + "," +
+			flag(third, "--initial-cluster")
+		second, third = append(second, "--initial-cluster", all), append(third, "--initial-cluster", all)
+		// m2 creates its data directory while it can reach no other member.
+		early := start(t, dir, nil, "holdfast", third...)
+		early.Await(t, "starting a new election")
+		stop(t, early)
+		start(t, dir, nil, "holdfast", first...).Await(t, "holdfast: ready")
 
-	for name, p := range map[string]*launch.Process{"m1": start(t, dir, nil, "holdfast", second...), "m2": start(t, dir, nil, "holdfast", third...)} {
-		require.Equal(t, 1, p.ExitCode(t))
-		require.Contains(t, p.Output(), flag(first, "--listen-peer-urls")+" belongs to the running cluster")
-		require.Contains(t, p.Output(), "etcdctl member add "+name)
-	}
-	require.NoDirExists(t, filepath.Join(dir, "m1.holdfast"))
+		for name, p := range map[string]*launch.Process{
+			"m1": start(t, dir, nil, "holdfast", second...), "m2": start(t, dir, nil, "holdfast", third...),
+		} {
+			require.Equal(t, 1, p.ExitCode(t))
+			require.Contains(t, p.Output(), flag(first, "--listen-peer-urls")+" belongs to the running cluster")
+			require.Contains(t, p.Output(), "etcdctl member add "+name)
+		}
+		require.NoDirExists(t, filepath.Join(dir, "m1.holdfast"))
+	})
 }
 
 func TestProxyWithEndpointsOfTwoClustersIsNotReady(t *testing.T) {
@@ -114,9 +127,8 @@ func TestProxyWithEndpointsOfTwoClustersIsNotReady(t *testing.T) {
 
 func proxyWithEndpointsOfTwoClusters(t *testing.T) {
 	dir := t.TempDir()
-	first, _ := member(t, "m0")
-	second, _ := member(t, "m1")
-	first, second = append(first, "--data-dir", filepath.Join(dir, "m0")), append(second, "--data-dir", filepath.Join(dir, "m1"))
+	first, _ := memberIn(t, dir, "m0")
+	second, _ := memberIn(t, dir, "m1")
 	secret := framework.SecretFlag(t)
 	first, second = append(first, secret), append(second, secret)
 	spare, client := member(t, "proxy")
