@@ -129,7 +129,7 @@ func (d *diffCommand) compareFile(ctx context.Context, c connect.Console) error 
 	case len(c.Args) > 0, slices.ContainsFunc([]string{"since", "until", "from"}, d.set.Changed):
 		return command.BadInput("--file excludes a KEY, --since, --until and --from")
 	}
-	file, err := d.load(ctx, c, d.file, transfer)
+	file, err := d.load(ctx, c, d.file, d.tempDir, transfer)
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func (i *importCommand) run(ctx context.Context, c connect.Console) error {
 	if err := cmp.Or(err, i.checkLeases()); err != nil {
 		return err
 	}
-	file, err := i.load(ctx, c, c.Args[0], transfer)
+	file, err := i.load(ctx, c, c.Args[0], i.tempDir, transfer)
 	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
@@ -92,9 +92,11 @@ func (f *fileFlags) transfer(prefix string) (history.Transfer, error) {
 
 // load is read, except that it returns when ctx ends.
 func (f *fileFlags) load(
-	ctx context.Context, c connect.Console, path string, t history.Transfer,
+	ctx context.Context, c connect.Console, path, tempDir string, t history.Transfer,
 ) (*keyfile.File, error) {
-	options := keyfile.Options{Prefix: t.To, AddPrefix: f.addPrefix, Flatten: f.flatten, Complete: t.DeleteExtra}
+	options := keyfile.Options{
+		Prefix: t.To, AddPrefix: f.addPrefix, Flatten: f.flatten, Complete: t.DeleteExtra, TempDir: tempDir,
+	}
 	// A read of a pipe or terminal cannot be cancelled, so an interrupted command leaves it to the process's exit.
 	var file *keyfile.File
 	done := make(chan error, 1)
@@ -135,13 +137,8 @@ func read(path string, options keyfile.Options, reporter *progress.Reporter) (_ 
 	}
 	task := reporter.Start("reading", progress.Bytes, info.Size())
 	defer task.End()
-	text := io.TeeReader(source, task)
-	if !info.Mode().IsRegular() {
-		if text, err = keyfile.Buffer(text); err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-	}
-	file, err := keyfile.Read(text, options)
+	options.Unsized = !info.Mode().IsRegular()
+	file, err := keyfile.Read(io.TeeReader(source, task), options)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

@@ -3,27 +3,23 @@ package keyfile
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"io"
+	"os"
 	"slices"
+
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
-// Buffer reads a stream of unknown size to its end, and returns a reader of it that frees what has been read. Parsing
-// needs several times the size of the text, so this is what refuses a stream beyond BytesMax within little memory.
-func Buffer(stream io.Reader) (io.Reader, error) {
-	const chunkBytes = 1 << 20
-	var chunks []io.Reader
-	for size := 0; size <= BytesMax; {
-		chunk := bytes.NewBuffer(make([]byte, 0, chunkBytes+bytes.MinRead))
-		n, err := io.CopyN(chunk, stream, chunkBytes)
-		chunks, size = append(chunks, chunk), size+int(n)
-		if errors.Is(err, io.EOF) && size <= BytesMax {
-			return io.MultiReader(chunks...), nil
-		} else if err != nil && !errors.Is(err, io.EOF) {
-			return nil, err
-		}
+// parseBytes estimates the memory that a parser needs for some text. Each separator may begin another node.
+func parseBytes(text []byte) int {
+	const nodeBytes = 400
+	size := len(text)
+	for _, separator := range []byte("\n:,[{") {
+		size += nodeBytes * bytes.Count(text, []byte{separator})
 	}
-	return nil, ErrTooLarge
+	return size
 }
 
 // input limits the size of the text that passes through it, and records its checksum and its lines.
@@ -31,6 +27,12 @@ type input struct {
 	reader   io.Reader
 	size     int32
 	checksum uint32
+	// unsized is set until the text is known to be within BytesMax. parsedBytes sums parseBytes meanwhile.
+	unsized     bool
+	parsedBytes int
+	// spool is nil, or the file in tempDir that has the rest of an unsized text.
+	spool   *os.File
+	tempDir string
 	// newlines has the offset of each line feed.
 	newlines []int32
 	// lineStart has the first bytes of the current line.
@@ -44,7 +46,22 @@ type input struct {
 }
 
 func (in *input) Read(p []byte) (int, error) {
+	if in.err != nil {
+		return 0, in.err
+	}
+	// Parsing needs several times the size of the text, so a stream that is too large would use up the memory before
+	// it reached the limit. Its start is still parsed as it arrives, while the program that writes it is running.
+	const unsizedParseBytesMax = 160 << 20
+	if in.unsized && in.parsedBytes > unsizedParseBytesMax {
+		in.unsized = false
+		if in.err = in.spoolRest(); in.err != nil {
+			return 0, in.err
+		}
+	}
 	n, err := in.reader.Read(p)
+	if in.unsized {
+		in.parsedBytes += parseBytes(p[:n])
+	}
 	for part := range bytes.Lines(p[:n]) {
 		in.size += int32(len(part))
 		in.lineStart = append(in.lineStart, part[:min(len(part), markBytesMax-len(in.lineStart))]...)
@@ -61,6 +78,31 @@ func (in *input) Read(p []byte) (int, error) {
 		in.err = err
 	}
 	return n, err
+}
+
+// spoolRest copies the rest of the text to a temporary file, and continues with that. It returns ErrTooLarge if the
+// text exceeds BytesMax. If no file can be created, as in a read-only container, the text stays a stream.
+func (in *input) spoolRest() error {
+	in.spool, _ = host.CreateScratch(in.tempDir) // nil after an error
+	if in.spool == nil {
+		return nil
+	}
+	room := int64(BytesMax - in.size)
+	size, err := io.Copy(in.spool, io.LimitReader(in.reader, room+1))
+	switch {
+	case err != nil:
+		return fmt.Errorf("cannot copy the stream to a temporary file in --temp-dir: %w", err)
+	case size > room:
+		return ErrTooLarge
+	}
+	in.reader = io.NewSectionReader(in.spool, 0, size)
+	return nil
+}
+
+func (in *input) close() {
+	if in.spool != nil {
+		_ = in.spool.Close() // the contents are not needed
+	}
 }
 
 func (in *input) endLine() {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -213,8 +214,21 @@ func TestAStreamEndsAtTheLimit(t *testing.T) {
 	require.NoError(t, err)
 	_, err = io.ReadAll(&input{reader: strings.NewReader("12"), size: BytesMax - 1})
 	require.ErrorIs(t, err, ErrTooLarge)
-	_, err = Buffer(rand.NewChaCha8([32]byte{})) // it has no end
+
+	// Small keys need the most memory, so the parser must not get many before the stream is refused.
+	keys := strings.Repeat("k: v\n", 1<<20)
+	large := &input{reader: strings.NewReader(keys), size: BytesMax - 4<<20, unsized: true}
+	defer large.close()
+	parsed, err := io.ReadAll(large)
 	require.ErrorIs(t, err, ErrTooLarge)
+	require.Less(t, len(parsed), 3<<20)
+	for _, dir := range []string{t.TempDir(), filepath.Join(t.TempDir(), "absent")} {
+		fitting := &input{reader: strings.NewReader(keys), unsized: true, tempDir: dir}
+		parsed, err = io.ReadAll(fitting)
+		fitting.close()
+		require.NoError(t, err)
+		require.Len(t, parsed, len(keys))
+	}
 }
 
 func TestANestedFileIsFlattened(t *testing.T) {
@@ -246,7 +260,7 @@ func TestANestedFileIsFlattened(t *testing.T) {
 		bomb:                               "alias",
 	} {
 		_, err := Read(strings.NewReader(text), options)
-		assert.ErrorContains(t, err, want, text)
+		require.ErrorContains(t, err, want, text)
 	}
 	_, err := Read(strings.NewReader("db: 1"), Options{AddPrefix: "/app"})
 	assert.ErrorContains(t, err, `line 1: the key would become "/appdb"`)

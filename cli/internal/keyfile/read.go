@@ -65,6 +65,10 @@ type Options struct {
 	Flatten bool
 	// Complete refuses the output of another tool that may lack keys, for a caller that deletes what the file lacks.
 	Complete bool
+	// Unsized says that the text is a stream, which the caller does not know to be within BytesMax.
+	Unsized bool
+	// TempDir is where the end of a large stream waits. Empty means the system's directory.
+	TempDir string
 }
 
 // Keys returns the keys in ascending order, with their values and leases. It returns no error.
@@ -83,7 +87,9 @@ var jsonStart = regexp.MustCompile(`^\s*(\{\s*"|\[\s*[{\]])`)
 
 // Read reads a whole file. An error in its contents names the line.
 func Read(r io.Reader, options Options) (*File, error) {
-	in := &input{reader: transform.NewReader(r, unicode.BOMOverride(transform.Nop))}
+	decoded := transform.NewReader(r, unicode.BOMOverride(transform.Nop))
+	in := &input{reader: decoded, unsized: options.Unsized, tempDir: options.TempDir}
+	defer in.close()
 	const bufferBytes = 64 << 10
 	buffered := bufio.NewReaderSize(in, bufferBytes)
 	start, _ := buffered.Peek(bufferBytes) // in keeps the error
