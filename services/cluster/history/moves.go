@@ -177,7 +177,8 @@ func (c *Cluster) checkMovedIn(ctx context.Context, keys api.Range, revisions ma
 			Contains(keys, key.Key()) && !Contains(keys, key.source.Key())
 	}
 	checkChange := func(ranges api.Ranges, change Change) error {
-		if change.Deleted == 0 || !slices.ContainsFunc(change.Revisions(), func(r int64) bool { return revisions[r] }) {
+		relevant := slices.ContainsFunc(change.Revisions(), func(r int64) bool { return revisions[r] })
+		if !relevant || change.Deleted == 0 || IsUndo(change.Undo) { // the undo of a move has only returned the value
 			return nil
 		}
 		whole, err := Find(ctx, c, ranges, change.Revision)

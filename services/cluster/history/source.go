@@ -10,7 +10,7 @@
 //     confirmed is therefore what is written, and a later compaction cannot stop it.
 //   - Each write is conditional on the version of the key that the plan saw.
 //   - [Plan.Check] finds, before the first write, what the cluster would refuse for a permission or a limit.
-//   - A moved value is never under neither of its keys: both writes of a move, or of its undo, are one transaction.
+//   - Both writes for a moved key are in one transaction, also in the undo of the move's revisions.
 //   - The history behind a plan is complete: a watch ends only with proof that it has caught up, and
 //     its events are counted. For a backup, the caller must also call [Cluster.Prove].
 //   - A plan stops if the cluster is restored or replaced after it was read.

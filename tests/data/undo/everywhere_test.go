@@ -46,7 +46,7 @@ func worksByRevision(t *testing.T, s store, knowsTimes bool) {
 	stepsBackwards(t, s)
 	noticesAMistypedKey(t, s)
 	keysAsFiles(t, s, knowsTimes)
-	followsTheFourRules(t, s)
+	followsTheFourRules(t, s, knowsTimes)
 	keepsConfigurationInAFile(t, s)
 	if !knowsTimes {
 		findsTheLastChange(t, s)

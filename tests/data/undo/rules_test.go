@@ -13,8 +13,8 @@ import (
 )
 
 // followsTheFourRules is a part of TestByRevision. The rules are in docs/keys-as-files.md.
-func followsTheFourRules(t *testing.T, s store) {
-	takesBackAMoveOnlyWhole(t, s)
+func followsTheFourRules(t *testing.T, s store, labels bool) {
+	takesBackAMoveOnlyWhole(t, s, labels)
 	deletesOnlyWhatWasMeant(t, s)
 	predictsARefusal(t, s)
 	makesNoLockPermanent(t, s)
@@ -39,7 +39,7 @@ func (s store) dump(prefix string, options ...clientv3.OpOption) string {
 	return s.file(string(text))
 }
 
-func takesBackAMoveOnlyWhole(t *testing.T, s store) {
+func takesBackAMoveOnlyWhole(t *testing.T, s store, labels bool) {
 	before := s.do(
 		clientv3.OpPut("/w/old/a", "same"), clientv3.OpPut("/w/old/b", "same"),
 		clientv3.OpPut("/w/new/b", "replaced"), clientv3.OpPut("/w/new/extra", "same"),
@@ -55,6 +55,9 @@ func takesBackAMoveOnlyWhole(t *testing.T, s store) {
 	s.run(success, "undo", "--prefix=/w/", "--since", before, "--dry-run")
 	s.run(success, "undo", moved, "--prefix=/w/", "--yes")
 	require.Equal(t, want, s.contents())
+	if labels { // the undo is no move of its own
+		s.run(success, "undo", "--prefix=/w/old/", "--since", before-1, "--dry-run")
+	}
 
 	s.run(success, "move", "/w/old/", "/w/new/", "--yes")
 	moved = s.revision()
