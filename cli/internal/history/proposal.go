@@ -154,12 +154,8 @@ func (p *proposal) execute(ctx context.Context) error {
 	if err := p.preview(); err != nil {
 		return err
 	}
-	if p.plan.Counts.Writes() > p.plan.Counts[history.Delete] {
-		const timeout = 3 * timing.T
-		asking, cancel := context.WithTimeout(ctx, p.client.Wait(timeout))
-		used, quota := p.cluster.Space(asking)
-		cancel()
-		fmt.Fprint(p.text, p.quotaWarning(p.plan.SpaceBytes(), used, quota))
+	if err := p.checkSpace(ctx); err != nil {
+		return err
 	}
 	var result applied
 	if p.plan.Counts.Writes() > 0 && !p.dryRun {
@@ -212,6 +208,27 @@ func (p *proposal) apply(ctx context.Context, result *applied) (err error) {
 		p.client.ReportChanged(p.Stderr)
 	}
 	return nil
+}
+
+// checkSpace returns an error if the cluster refuses puts, and warns if those of the plan may fill it.
+func (p *proposal) checkSpace(ctx context.Context) error {
+	if p.plan.Counts.Writes() == p.plan.Counts[history.Delete] {
+		return nil
+	}
+	const timeout = 3 * timing.T
+	ctx, cancel := context.WithTimeout(ctx, p.client.Wait(timeout))
+	defer cancel()
+	space := p.cluster.Space(ctx)
+	if space.Alarm {
+		return fmt.Errorf("nothing was changed: %w; %s", rpctypes.ErrNoSpace, p.spaceAdvice())
+	}
+	fmt.Fprint(p.text, p.quotaWarning(p.plan.SpaceBytes(), space.UsedBytes, space.QuotaBytes))
+	return nil
+}
+
+func (p *proposal) spaceAdvice() string {
+	return `raise --quota-backend-bytes (or free disk space), run "holdfast ctl alarm disarm" if the alarm ` +
+		"does not clear within seconds, and run the command " + p.again() + p.compactionWarning()
 }
 
 // quotaWarning returns a line if the bytes that the plan needs may exceed the quota, which is 0 if it is unknown.
@@ -289,8 +306,7 @@ func (p *proposal) stopped(o history.Outcome, cause error) error {
 	advice := "run the command " + p.again()
 	switch {
 	case errors.Is(cause, rpctypes.ErrGRPCNoSpace):
-		advice = `raise --quota-backend-bytes (or free disk space), run "holdfast ctl alarm disarm" if the alarm ` +
-			"does not clear within seconds, and " + advice + p.compactionWarning()
+		advice = p.spaceAdvice()
 	case errors.Is(cause, history.ErrReplaced):
 		return fmt.Errorf("%w; the %s had changed %s by then", cause, p.name, changed)
 	case denied(cause):

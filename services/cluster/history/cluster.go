@@ -123,11 +123,22 @@ func futureRevision(asked, head int64) error {
 	return fmt.Errorf("revision %d %w: the cluster is at revision %d", asked, ErrFuture, head)
 }
 
-// Space returns the bytes that a member's database uses, and its quota. Both are 0 if the member refuses the
-// request or ctx ends, and the quota is 0 before etcd 3.6.
-func (c *Cluster) Space(ctx context.Context) (usedBytes, quotaBytes int64) {
+// Space is what a member reports about its database.
+type Space struct {
+	// QuotaBytes is 0 before etcd 3.6.
+	UsedBytes, QuotaBytes int64
+	// Alarm is set while the cluster refuses puts for lack of space.
+	Alarm bool
+}
+
+// Space returns the zero Space if the member refuses the request or ctx ends.
+func (c *Cluster) Space(ctx context.Context) Space {
 	response, _ := pb.NewMaintenanceClient(c.Conn).Status(ctx, &pb.StatusRequest{}) // nil after an error
-	return response.GetDbSizeInUse(), response.GetDbSizeQuota()
+	isAlarm := func(text string) bool { return strings.Contains(text, pb.AlarmType_NOSPACE.String()) }
+	return Space{
+		UsedBytes: response.GetDbSizeInUse(), QuotaBytes: response.GetDbSizeQuota(),
+		Alarm: slices.ContainsFunc(response.GetErrors(), isAlarm),
+	}
 }
 
 // Readable returns the keys that the user may read. Users may ask that about themselves.

@@ -52,6 +52,7 @@ func TestAnUndoThatFillsTheQuota(t *testing.T) {
 		keep := fmt.Sprintf("do NOT compact beyond revision %d,", deleted-1)
 		require.Regexp(t, "Warning: the undo may need .*"+keep, s.run(success, "undo", deleted, "--dry-run"))
 		require.Regexp(t, "database space exceeded; .* alarm disarm.*"+keep, s.run(failed, "undo", deleted, "--yes"))
+		s.refuses("nothing was changed: etcdserver: mvcc: database space exceeded", "undo", deleted)
 
 		require.Regexp(t, "only if no `holdfast undo` is unfinished.* for good.* raise --quota", s.run(failed, "status"))
 		c.Kill(t, member, syscall.SIGTERM)
