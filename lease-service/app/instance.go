@@ -23,6 +23,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/cluster/rollback"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
@@ -65,7 +66,7 @@ type Instance struct {
 	config    *Config
 	nodes     *nodeclient.Client
 	service   *server.Service
-	rollbacks *cluster.RollbackDetector
+	rollbacks *rollback.Detector
 }
 
 // New returns an instance that is not running or listening yet. Errors are of kind failure.Config.
@@ -88,7 +89,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 		Endpoints: config.ConsensusEndpoints, Own: deps.Own, Dial: deps.Dial, Network: deps.Network, Log: deps.Logger,
 		Health: func() (uint64, error) { return i.service.Lag(), cmp.Or(i.check(), i.service.Unreachable()) },
 		Details: func(report *consensusv1.ServiceHealth) {
-			report.Bus, report.Memory = bus.Link(deps.Bus), deps.Memory.Report()
+			report.Bus, report.Memory = i.service.BusLink(), deps.Memory.Report()
 		},
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE,
@@ -104,7 +105,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 		Tracer:  deps.Tracers.Tracer("github.com/holdfastdb/holdfast/lease-service"),
 		Metrics: server.NewMetrics(deps.Metrics), Memory: deps.Memory,
 	})
-	i.rollbacks = &cluster.RollbackDetector{Cluster: i.nodes.Client, Own: deps.Own, Seen: i.service.Seen}
+	i.rollbacks = &rollback.Detector{Cluster: i.nodes.Client, Own: deps.Own, Seen: i.service.Seen}
 	return i, nil
 }
 

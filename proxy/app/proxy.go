@@ -48,6 +48,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/cluster/rollback"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
@@ -321,7 +322,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 	closing := func(stop func()) func(context.Context) error {
 		return func(context.Context) error { stop(); return nil }
 	}
-	rollbacks := cluster.RollbackDetector{Cluster: p.topology.Client, Own: p.config.Own, Seen: p.topology.Position}
+	rollbacks := rollback.Detector{Cluster: p.topology.Client, Own: p.config.Own, Seen: p.topology.Position}
 	parts := append([]lifecycle.Part{{Name: "proxy connections", Stop: closing(p.pool.Close)}}, p.topology.Parts()...)
 	parts = append(parts, []lifecycle.Part{
 		{Name: "proxy prober", Run: endless(p.prober.Run)},

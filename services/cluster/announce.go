@@ -114,9 +114,6 @@ func (c *Client) checkHealth() *consensusv1.ServiceHealth {
 	if c.config.Details != nil {
 		c.config.Details(health)
 	}
-	if link := health.GetBus(); link != nil {
-		link.Silent = c.busSilence.check(time.Now(), link, state)
-	}
 	if problem != nil {
 		health.Problem = strings.ToValidUTF8(problem.Error(), "?")
 		health.Causes = &consensusv1.Causes{}

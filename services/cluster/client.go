@@ -56,8 +56,6 @@ type Client struct {
 
 	mu    sync.Mutex // serializes updates of state
 	state await.Value[*State]
-
-	busSilence busSilence
 }
 
 // New returns a Client. It connects to no node until Run is called.

@@ -8,5 +8,6 @@
 // cluster that most of those endpoints belong to. It rejects nodes of
 // another cluster or generation, and stops its service when its generation is replaced (package generation).
 //
-// The package does not choose the node for a request. Each service does that from the State.
+// Three packages build on the State: routing chooses the node for a call, feed follows the changes, and rollback
+// notices that the nodes have lost some.
 package cluster

@@ -75,7 +75,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 	nodes := cluster.Config{
 		Endpoints: config.ConsensusEndpoints, Own: deps.Own, Network: deps.Network, Health: h.status, Log: deps.Logger,
 		Details: func(report *consensusv1.ServiceHealth) {
-			report.Bus, report.Memory = bus.Link(deps.Bus), deps.Memory.Report()
+			report.Bus, report.Memory = h.engine.BusLink(), deps.Memory.Report()
 		},
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: config.Name, Run: deps.Run, Address: config.Address, Zone: config.Zone,

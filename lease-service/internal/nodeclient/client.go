@@ -5,11 +5,13 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // ErrNoNode is returned when no consensus node is known or none can be dialled.
@@ -20,10 +22,11 @@ type Client struct {
 	*cluster.Client
 	own string // the address of the node in this process, or empty
 
-	mu        sync.Mutex
-	endpoints []cluster.Endpoint
-	reports   map[string]*consensusv1.Topology
-	preferred string
+	mu    sync.Mutex
+	table *routing.Table
+	// query has the nodes that have failed a call, and addresses its result, which is never modified.
+	query     routing.Query
+	addresses []string
 	// leader is the last one that was reported, with its term and address.
 	leader leader
 	// confirmed is set while the leader is reachable and its own report names it as the leader.
@@ -46,6 +49,7 @@ type call struct {
 // New returns a Client that prefers the first endpoint. It sets config.OnChange.
 func New(config cluster.Config) *Client {
 	t := &Client{own: config.Own, asked: map[*call]bool{}}
+	t.table, t.query = &routing.Table{}, routing.Query{Class: routing.LeaderSearch}
 	config.OnChange = t.follow
 	t.Client = cluster.New(config)
 	state, _ := t.State()
@@ -58,19 +62,36 @@ func New(config cluster.Config) *Client {
 func (t *Client) follow(state *cluster.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.endpoints, t.reports = state.Endpoints, state.Reports
+	t.table = t.table.With(state, time.Now())
 	if now := (leader{state.Leader, state.Term, state.Member(state.Leader).Address}); now != t.leader && now.address != "" {
-		t.leader, t.preferred = now, now.address
+		t.leader, t.query.Failed = now, nil
 		for asking := range t.asked {
-			if asking.address != t.preferred {
+			if asking.address != now.address {
 				asking.cancel()
 			}
 		}
 	}
 	t.confirmed = state.Leader != 0 && state.Reports[t.leader.address].GetLeader() == state.Leader && t.leader.id == state.Leader
-	if t.position() < 0 {
-		t.next()
+	t.rank()
+}
+
+// rank updates the order of the nodes. Failures do not count while the leader confirms that it leads: a leader also
+// fails calls, and no other node could serve them. The caller holds the lock.
+func (t *Client) rank() {
+	if t.confirmed {
+		t.query.Failed = nil
 	}
+	t.addresses = nil
+	for _, candidate := range t.table.Rank(&t.query, nil) {
+		t.addresses = append(t.addresses, candidate.Endpoint)
+	}
+}
+
+// Addresses returns those of the nodes to call, best first. The caller must not modify the slice.
+func (t *Client) Addresses() []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.addresses
 }
 
 // ownMember returns the member in this process, and whether the member list has it. Without a node in
@@ -108,13 +129,10 @@ type Node struct {
 
 // Node returns the node to call, which is the leader if one is known. The only error is ErrNoNode.
 func (t *Client) Node() (Node, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for range t.endpoints {
-		if conn, err := t.Pool().Get(t.preferred); err == nil {
-			return Node{consensusv1.NewConsensusClient(conn), t.preferred}, nil
+	for _, address := range t.Addresses() {
+		if conn, err := t.Pool().Get(address); err == nil {
+			return Node{consensusv1.NewConsensusClient(conn), address}, nil
 		}
-		t.next()
 	}
 	return Node{}, ErrNoNode
 }
@@ -143,34 +161,10 @@ func (t *Client) Leads(node Node) bool {
 }
 
 // Blame reports that a call to node failed. Node then returns the leader if that is reachable and confirms that it leads,
-// and otherwise the next node. A leader also fails calls, and no other node could serve them.
+// and otherwise the next node.
 func (t *Client) Blame(node Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.confirmed {
-		t.preferred = t.leader.address
-	} else if t.preferred == node.Address {
-		t.next()
-	}
-}
-
-// next prefers the next address at which a node of this cluster reports, or else simply the next. Another cluster can
-// answer at a listed address, and accepts the calls while this one has no generation yet, as after a restore.
-// The caller holds the lock.
-func (t *Client) next() {
-	after := t.position() + 1
-	for i := range t.endpoints {
-		if address := t.endpoints[(after+i)%len(t.endpoints)].Address; t.reports[address] != nil {
-			t.preferred = address
-			return
-		}
-	}
-	if len(t.endpoints) > 0 {
-		t.preferred = t.endpoints[after%len(t.endpoints)].Address
-	}
-}
-
-// position returns the index of the preferred endpoint, or -1. The caller holds the lock.
-func (t *Client) position() int {
-	return slices.IndexFunc(t.endpoints, func(e cluster.Endpoint) bool { return e.Address == t.preferred })
+	t.query.Fail(node.Address)
+	t.rank()
 }

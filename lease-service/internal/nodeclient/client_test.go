@@ -43,7 +43,7 @@ func (r *rig) lost(address string) {
 }
 
 func (r *rig) addresses() (all []string) {
-	for _, e := range r.endpoints {
+	for _, e := range r.state.Endpoints {
 		all = append(all, e.Address)
 	}
 	return all

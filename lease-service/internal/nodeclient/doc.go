@@ -1,4 +1,5 @@
-// Package nodeclient chooses the consensus node that the lease-service calls.
+// Package nodeclient keeps the lease-service's calls at the leader. Package routing ranks the nodes; this one
+// remembers which have failed.
 //
 // Node never blocks, and returns the leader as soon as any node has reported one. After Blame it
 // returns another node unless the leader itself confirms the report, so a caller that retries finds the

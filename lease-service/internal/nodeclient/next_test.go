@@ -11,14 +11,13 @@ import (
 
 // Another cluster may answer at the address a, which has no report.
 func TestAFailedCallMovesOnToANodeOfThisCluster(t *testing.T) {
-	client := &Client{}
 	tried := func(reports map[string]*consensusv1.Topology) (addresses []string) {
-		client.preferred = "b"
+		client := New(cluster.Config{})
 		endpoints := []cluster.Endpoint{{Address: "b"}, {Address: "a"}, {Address: "c"}}
 		client.follow(&cluster.State{Endpoints: endpoints, Reports: reports})
 		for range 3 {
-			client.Blame(Node{Address: client.preferred})
-			addresses = append(addresses, client.preferred)
+			client.Blame(Node{Address: client.Addresses()[0]})
+			addresses = append(addresses, client.Addresses()[0])
 		}
 		return addresses
 	}

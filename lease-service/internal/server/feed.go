@@ -3,145 +3,53 @@ package server
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/cluster/feed"
 )
 
 const (
 	// feedVersion is the supported format version of the feed.
 	feedVersion = 1
-	// silence is how long a source may be silent before another is used.
-	silence             = timing.T
-	sourceCheckInterval = 200 * time.Millisecond
-	feedRetry           = 100 * time.Millisecond
+	// silence is how long a source may be silent. The heartbeats of an idle lease feed are 0.4 s apart.
+	silence = timing.T
 	// fetchTimeout limits the wait for missing changes.
 	fetchTimeout = timing.T
 )
 
-// source passes feed messages to the service, from the bus or a direct stream, and tracks the
-// health of both.
-type source struct {
-	service *Service
-
-	mu sync.Mutex
-	// bus and direct are the times of each source's last message. known is the highest lease sequence known
-	// at the last check. A bus message with a lower sequence is late and does not update bus.
-	bus, direct time.Duration
-	known       uint64
-	// stop cancels the current direct stream; nil if there is none.
-	stop context.CancelFunc
+// newFeed returns the follower of the lease changes.
+func (s *Service) newFeed() *feed.Follower {
+	return feed.NewFollower(feed.Config{
+		Cluster: s.cfg.Nodes.Client, Bus: s.cfg.Bus, Silence: silence,
+		Position: (*feedv1.Message).GetLeaseSequence, Known: s.head,
+		Nodes:   func(string) []string { return s.cfg.Nodes.Addresses() },
+		Dial:    s.cfg.Nodes.Pool().Get,
+		Request: func() *consensusv1.FeedRequest { return s.consensus.feedFrom(s.position()) },
+		Receive: func(m *feedv1.Message, _ bus.Header) { s.follow(m) },
+		Gap:     func(string) { await.Notify(s.fixNow) },
+		Log:     s.cfg.Logger,
+	})
 }
 
-// drop cancels the current direct stream, so that a new one is opened to the preferred node.
-func (f *source) drop() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.stop != nil {
-		f.stop()
-	}
-}
-
-// run follows the bus, and a node directly while the bus is silent or late, until the context ends.
-func (f *source) run(ctx context.Context) error {
-	state, ok := await.Until(ctx, f.service.cfg.Nodes.State, func(s *cluster.State) bool { return s.ClusterID != 0 })
+// runFeed follows the lease changes until the context ends.
+func (s *Service) runFeed(ctx context.Context) error {
+	state, ok := await.Until(ctx, s.cfg.Nodes.State, func(s *cluster.State) bool { return s.ClusterID != 0 })
 	if !ok {
 		return nil
 	}
-	if f.service.cfg.Bus != nil {
-		onGap := func(bus.Cause) { await.Notify(f.service.fixNow) }
-		subscription, err := f.service.cfg.Bus.Subscribe(bus.LeasesSubject(state.ClusterID), f.fromBus, onGap)
-		if err != nil {
-			return fmt.Errorf("server: subscribe to changes: %w", err)
-		}
-		defer func() { _ = subscription.Unsubscribe() }() // the bus is about to be closed
-	}
-	ticker := f.service.cfg.Clock.NewTicker(sourceCheckInterval)
-	defer ticker.Stop()
-	var direct sync.WaitGroup
-	defer direct.Wait()
-	var end context.CancelFunc
-	for {
-		known := f.service.head()
-		now := f.service.cfg.Clock.Now()
-		f.mu.Lock()
-		f.known = known
-		silent := f.service.cfg.Bus == nil || now-f.bus > f.service.wait(silence)
-		stuck := end != nil && now-f.direct > f.service.wait(silence)
-		f.mu.Unlock()
-		switch {
-		case silent && end == nil:
-			var streaming context.Context
-			streaming, end = context.WithCancel(ctx)
-			direct.Go(func() { f.streamDirectly(streaming) })
-		case !silent && end != nil:
-			end()
-			end = nil
-		case stuck:
-			f.drop()
-		}
-		select {
-		case <-ticker.C():
-		case <-ctx.Done():
-			if end != nil {
-				end()
-			}
-			return nil
-		}
-	}
+	return s.feed.Run(ctx, bus.LeasesSubject(state.ClusterID))
 }
 
-func (f *source) fromBus(message bus.Message) {
-	decoded, err := bus.Decode[feedv1.Message](message)
-	if err != nil {
-		f.service.cfg.Logger.Warn("failed to decode a bus message", "error", err)
-		return
-	}
-	if state, _ := f.service.cfg.Nodes.State(); state.Published(decoded) && f.service.follow(decoded) {
-		f.mu.Lock()
-		if decoded.GetLeaseSequence() >= f.known {
-			f.bus = f.service.cfg.Clock.Now()
-		}
-		f.mu.Unlock()
-	}
-}
-
-// streamDirectly follows a node's feed, reconnecting until the context ends.
-func (f *source) streamDirectly(ctx context.Context) {
-	for ctx.Err() == nil {
-		f.streamOnce(ctx)
-		f.service.pause(ctx, feedRetry)
-	}
-}
-
-func (f *source) streamOnce(ctx context.Context) {
-	node, err := f.service.cfg.Nodes.Node()
-	if err != nil {
-		return
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	f.mu.Lock()
-	f.stop, f.direct = cancel, f.service.cfg.Clock.Now()
-	f.mu.Unlock()
-	stream, err := node.Feed(ctx, f.service.consensus.feedFrom(f.service.position()))
-	for err == nil {
-		var message *feedv1.Message
-		if message, err = stream.Recv(); err == nil && f.service.follow(message) {
-			f.mu.Lock()
-			f.direct = f.service.cfg.Clock.Now()
-			f.mu.Unlock()
-		}
-	}
-	f.service.cfg.Logger.DebugContext(ctx, "feed stream ended", "node", node.Address, "error", err)
-}
+// BusLink describes the service's connection to NATS; see feed.Follower.BusLink.
+func (s *Service) BusLink() *consensusv1.BusLink { return s.feed.BusLink() }
 
 // position returns the lease sequence up to which all changes are known, or nil until the lease table has
 // been read.
@@ -187,11 +95,11 @@ func (s *Service) fetch(ctx context.Context, after, upTo uint64) error {
 	return nil
 }
 
-// follow applies a feed message and reports whether its cluster, generation and version match.
-func (s *Service) follow(message *feedv1.Message) bool {
+// follow applies a feed message, unless it has another version or belongs to another cluster.
+func (s *Service) follow(message *feedv1.Message) {
 	state, _ := s.cfg.Nodes.State()
 	if message.GetVersion() != feedVersion || message.GetClusterId() != state.ClusterID {
-		return false
+		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -202,7 +110,6 @@ func (s *Service) follow(message *feedv1.Message) bool {
 		s.applyLocked(now, s.follower.Accept(message.GetLeaseChanges()))
 	}
 	s.followedLocked(now)
-	return true
 }
 
 // applyLocked passes changes to the core and publishes the resulting events. The caller holds the

@@ -78,7 +78,8 @@ func TestChangesCountFromTheirTurn(t *testing.T) {
 				}
 			}
 			now.next = renew
-			require.True(t, s.follow(&feedv1.Message{Version: feedVersion, LeaseSequence: 3, LeaseChanges: changes}))
+			s.follow(&feedv1.Message{Version: feedVersion, LeaseSequence: 3, LeaseChanges: changes})
+			require.EqualValues(t, 3, *s.position())
 			lease, ok := s.core.Lease(id)
 			require.True(t, ok)
 			require.GreaterOrEqual(t, lease.Deadline, renewed+ttl*time.Second)

@@ -47,7 +47,7 @@ func (s *Service) runRepairs(ctx context.Context) error {
 
 func (s *Service) repair(ctx context.Context) {
 	// Afterwards, reopen the direct feed stream from a node, if there is one, because it has skipped changes.
-	defer s.source.drop()
+	defer s.feed.Reopen()
 	if position := s.position(); position != nil {
 		head := s.head()
 		err := s.fetch(ctx, *position, head)

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/cluster/feed"
 	"github.com/holdfastdb/holdfast/services/memory"
 )
 
@@ -86,7 +87,7 @@ type Service struct {
 	left    atomic.Bool
 	served  bool
 
-	source    source
+	feed      *feed.Follower
 	consensus consensusClient
 	inbound   inbound
 	usage     usage
@@ -109,7 +110,7 @@ func New(cfg Config) *Service {
 		waitingMax: cfg.Memory.Scale(waitingMax), streams: map[*stream]struct{}{},
 		expiries: newExpiryTracer(cfg.Tracer),
 	}
-	s.source.service = s
+	s.feed = s.newFeed()
 	s.inbound.log, s.inbound.address = cfg.Logger, s.consensus.advertised
 	s.usage.track(cfg.Memory)
 	cfg.Metrics.observe(s)
@@ -119,7 +120,7 @@ func New(cfg Config) *Service {
 // Parts returns the service's components in start order.
 func (s *Service) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
-		{Name: "lease feed", Run: s.source.run},
+		{Name: "lease feed", Run: s.runFeed},
 		{Name: "lease table", Run: s.runRepairs},
 		{Name: "lease existence checks", Run: s.runExistenceChecks},
 		{Name: "lease expiry", Run: s.runTicks},

@@ -15,6 +15,11 @@ const (
 	Serializable
 	// Member is a request about the node in the proxy's process, and goes only to that node.
 	Member
+	// LeaderSearch is a service's own call to the leader. If the reported leader fails it, it tries the other members.
+	LeaderSearch
+	// Changes is a service's own read of the feed or the history, which any member can serve once it has applied
+	// Query.Revision.
+	Changes
 )
 
 // Work is what a read does, which decides the members that may take it off the leader.
@@ -49,6 +54,9 @@ type Query struct {
 	Hint uint64
 	// Failed lists the endpoints that have failed the call, the latest last.
 	Failed []string
+	// Revision is the last revision that a Changes query needs, and Previous the endpoint that served the last one.
+	Revision int64
+	Previous string
 	// Turn selects among candidates that share the load. Callers draw it at random.
 	Turn uint32
 }

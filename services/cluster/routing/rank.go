@@ -24,7 +24,10 @@ const (
 	// Replica is a read replica that keeps up with the leader.
 	Replica
 	NearLeader
-	// Relief is a voter that takes a snapshot off the leader, or its share of the reads of a busy one.
+	// Previous is the member of Query.Previous, or the last leader while there is none.
+	Previous
+	// Relief is a voter that takes a snapshot off the leader, or its share of the reads of a busy one. For changes,
+	// it is any member.
 	Relief
 	// Leader is the leader, for a call that depends on it anyway.
 	Leader
@@ -38,6 +41,8 @@ const (
 	Unhealthy
 	// LastReplica is a replica that lags or is slow, or is not meant for the work.
 	LastReplica
+	// Unreachable is a member that has sent no report, for a call that tries all members.
+	Unreachable
 
 	excluded
 )
@@ -52,7 +57,7 @@ type Candidate struct {
 	// HedgeAfter is how long a read waits for this member before the next candidate gets it too. 0 means no limit.
 	HedgeAfter time.Duration
 
-	// failed is the candidate's place in Query.Failed, counted from 1, and behind the result of Table.behind.
+	// failed is the candidate's place in Query.Failed, counted from 1. behind is higher the older its data is.
 	failed int
 	behind uint64
 }
@@ -64,12 +69,31 @@ func compare(a, b Candidate) int {
 // Rank appends the members that may serve the query to list, which must be empty, best first. Those that have
 // failed it come last, so that retries try each in turn.
 func (t *Table) Rank(q *Query, list []Candidate) []Candidate {
-	if q.Class == Member {
+	switch q.Class {
+	case Member:
 		if t.Own != "" {
 			list = append(list, Candidate{Endpoint: t.Own, Reason: Local})
 		}
 		return list
+	case LeaderSearch, Changes:
+		list = t.appendForService(q, list)
+	case Write, Linearizable, Serializable:
+		list = t.appendForClient(q, list)
 	}
+	slices.SortStableFunc(list, compare)
+	equal := 0
+	for equal < len(list) && compare(list[equal], list[0]) == 0 && list[0].Reason.sharesLoad() {
+		equal++
+	}
+	if equal > 1 && q.Work != Snapshot { // snapshots are too rare to be a load to share
+		turn := int(q.Turn>>1) % equal
+		list[0], list[turn] = list[turn], list[0]
+	}
+	return list
+}
+
+// appendForClient appends the candidates for a client's call, in the table's order.
+func (t *Table) appendForClient(q *Query, list []Candidate) []Candidate {
 	for i := range t.Nodes {
 		n := &t.Nodes[i]
 		reason := t.reason(n, q)
@@ -81,15 +105,6 @@ func (t *Table) Rank(q *Query, list []Candidate) []Candidate {
 			failed = 0
 		}
 		list = append(list, Candidate{n.Endpoint, reason, t.hedgeAfter(n, q), failed, t.behind(n, q, reason)})
-	}
-	slices.SortStableFunc(list, compare)
-	equal := 0
-	for equal < len(list) && compare(list[equal], list[0]) == 0 && list[0].Reason.sharesLoad() {
-		equal++
-	}
-	if equal > 1 && q.Work != Snapshot { // snapshots are too rare to be a load to share
-		turn := int(q.Turn>>1) % equal
-		list[0], list[turn] = list[turn], list[0]
 	}
 	return list
 }

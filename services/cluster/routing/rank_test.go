@@ -42,14 +42,16 @@ func parseTable(t *testing.T, d *datadriven.TestData) *Table {
 	d.MaybeScanArgs(t, "own", &table.Own)
 	d.MaybeScanArgs(t, "zone", &table.Zone)
 	d.MaybeScanArgs(t, "leader", &table.Leader)
+	d.MaybeScanArgs(t, "last-leader", &table.LastLeader)
 	d.MaybeScanArgs(t, "election", &table.Timing.Election)
 	for line := range strings.Lines(d.Input) {
 		words := strings.Fields(line)
 		is := func(word string) bool { return slices.Contains(words, word) }
 		applied, _ := strconv.ParseUint(option(words, "applied"), 10, 64)
+		head, _ := strconv.ParseInt(option(words, "head"), 10, 64)
 		table.Nodes = append(table.Nodes, Node{
-			Applied: applied,
-			ID:      uint64(len(table.Nodes) + 1), Endpoint: words[0], Zone: option(words, "zone"), Degraded: option(words, "degraded"),
+			Applied: applied, Head: head, KeepsUp: is("keeps-up"),
+			ID: uint64(len(table.Nodes) + 1), Endpoint: words[0], Zone: option(words, "zone"), Degraded: option(words, "degraded"),
 			Learner: is("learner") || is("replica"), Replica: is("replica"), Up: !is("down"), Unhealthy: is("unhealthy"), Overtaken: is("overtaken"),
 			Follows: table.HasLeader() && !is("down") && !is("unhealthy") && !is("lags") && !is("learner"),
 		})
@@ -68,11 +70,13 @@ func option(words []string, name string) string {
 
 func parseQuery(t *testing.T, words []string) *Query {
 	t.Helper()
-	class := slices.Index([]string{"write", "linearizable", "serializable", "member"}, words[0])
+	class := slices.Index([]string{"write", "linearizable", "serializable", "member", "search", "changes"}, words[0])
 	work := slices.Index([]string{"control", "barrier", "key", "range", "snapshot"}, words[1])
 	require.NotContains(t, []int{class, work}, -1)
 	q := &Query{Class: Class(class), Work: Work(work), Unconfirmed: slices.Contains(words, "unconfirmed")}
 	q.Hint, _ = strconv.ParseUint(option(words, "hint"), 10, 64)
+	q.Revision, _ = strconv.ParseInt(option(words, "revision"), 10, 64)
+	q.Previous = option(words, "previous")
 	for endpoint := range strings.FieldsFuncSeq(option(words, "failed"), func(r rune) bool { return r == ',' }) {
 		q.Fail(endpoint)
 	}
@@ -121,7 +125,7 @@ func TestAReplicaOnlyAddsACandidate(t *testing.T) {
 
 func (r Reason) String() string {
 	return [...]string{
-		"hinted", "local", "near replica", "near follower", "replica", "near leader", "relief", "leader", "voter", "slow",
-		"detached", "unhealthy", "last replica",
+		"hinted", "local", "near replica", "near follower", "replica", "near leader", "previous", "relief", "leader",
+		"voter", "slow", "detached", "unhealthy", "last replica", "unreachable",
 	}[r]
 }

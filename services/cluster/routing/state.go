@@ -15,7 +15,7 @@ import (
 func (t *Table) With(state *cluster.State, now time.Time) *Table {
 	next := *t
 	next.ClusterID, next.Leader, next.Term, next.LeaderBusy = state.ClusterID, state.Leader, state.Term, false
-	next.Nodes, next.Hubs = nil, hubs(state)
+	next.Nodes, next.Unlisted, next.Hubs = nil, nil, hubs(state)
 	if t.HasLeader() {
 		next.LeaderlessSince, next.LastLeader = now, t.Leader
 	}
@@ -41,6 +41,11 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 		// The other members hear of a stall with the leader's heartbeats, even if this proxy does not reach it.
 		stalled := report.GetStalled() || !leaderReports && report.GetWritesStalled()
 		next.LeaderStalled = next.LeaderStalled || knowsLeader && stalled
+	}
+	for _, e := range state.Endpoints {
+		if next.Node(e.Address).Endpoint == "" {
+			next.Unlisted = append(next.Unlisted, Node{Endpoint: e.Address, Up: state.Reports[e.Address] != nil})
+		}
 	}
 	return &next
 }

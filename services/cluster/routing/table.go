@@ -33,6 +33,9 @@ type Table struct {
 	Zone string
 	// Nodes lists the members as configured, then by member ID.
 	Nodes []Node
+	// Unlisted has the other addresses at which a node may run, such as the configured ones before any node has
+	// reported. Only Endpoint and Up are set.
+	Unlisted []Node
 	// Hubs lists the watch-hubs that accept watches, sorted by name.
 	Hubs []Hub
 	// LeaseMembership is the lease-service membership with the highest epoch, or nil if none is known yet.
@@ -64,6 +67,10 @@ type Node struct {
 	Overtaken bool
 	// Applied is the index that it has applied, or 0. Only a node that knows no leader reports it.
 	Applied uint64
+	// Head is the last revision that it is known to have, and KeepsUp is set if it had kept up with the others then.
+	// Only a caller that probes the nodes sets them, for a Changes query.
+	Head    int64
+	KeepsUp bool
 }
 
 // Hub is one announced watch-hub. Run changes at each start of its process.

@@ -59,6 +59,7 @@ type Engine struct {
 	calls   chan func()
 	started chan struct{}
 	stopped chan struct{}
+	feeder  *source.Feeder // set before started is closed
 	tasks   sync.WaitGroup
 	times   *times
 	// looking and lookingFew are semaphores for running lookups. lookingFew is reserved for lookups
@@ -70,7 +71,6 @@ type Engine struct {
 	core    *hub.Core
 	streams map[uint64]*stream
 	scans   map[uint64]*scanTask
-	feeder  *source.Feeder
 	repair  repair
 	lag     lag
 	leaving bool

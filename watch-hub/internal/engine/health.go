@@ -4,7 +4,9 @@ import (
 	"slices"
 	"time"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/bus"
 )
 
 // lagMax is how long a known revision may remain unmatched, or unconfirmed by any node, before the hub reports
@@ -40,6 +42,16 @@ func (e *Engine) judge(now time.Time) {
 // Lag returns how many known revisions the hub has not matched yet, and whether it asks proxies to
 // prefer other hubs.
 func (e *Engine) Lag() (revisions uint64, unhealthy bool) { return e.behind.Load(), e.unhealthy.Load() }
+
+// BusLink describes the hub's connection to NATS; see feed.Follower.BusLink.
+func (e *Engine) BusLink() *consensusv1.BusLink {
+	select {
+	case <-e.started:
+		return e.feeder.BusLink()
+	default:
+		return bus.Link(e.config.Bus)
+	}
+}
 
 // lag records when each revision that the hub has not matched yet became known, oldest first.
 type lag struct{ heads []knownHead }

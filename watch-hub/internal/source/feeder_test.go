@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -49,10 +50,10 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Duration(timeout))
 		defer cancel()
 		began, heard := time.Now(), time.Duration(-1) // never
-		NewFeeder(FeederConfig{
+		require.NoError(t, NewFeeder(FeederConfig{
 			Nodes: NewNodes(members, dial, "a:1"), Topology: members, Log: log,
 			Receive: func(*feedv1.Message, bus.Header) { heard = time.Since(began); cancel() },
-		}).direct(ctx)
+		}).Run(ctx))
 		require.Equal(t, time.Duration(timeout), heard)
 		for _, node := range nodes {
 			node.Close()
@@ -76,8 +77,8 @@ func TestALaggingNodeIsAskedLastForANewRevision(t *testing.T) {
 			conn.Close()
 		}
 		nodes.answered("lags:1")
-		require.Equal(t, []string{"current:1", "lags:1"}, nodes.order(21))
-		require.Equal(t, []string{"lags:1", "current:1"}, nodes.order(5))
+		require.Equal(t, []string{"current:1", "lags:1"}, slices.Collect(nodes.each(21)))
+		require.Equal(t, []string{"lags:1", "current:1"}, slices.Collect(nodes.each(5)))
 	})
 }
 
@@ -89,9 +90,9 @@ func TestUnreachableNodesAreLoggedOnceAMinute(t *testing.T) {
 		dial := func(string) (grpc.ClientConnInterface, error) { return nil, errors.New("refused") }
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute+30*time.Second)
 		defer cancel()
-		NewFeeder(FeederConfig{
+		require.NoError(t, NewFeeder(FeederConfig{
 			Nodes: NewNodes(members, dial, ""), Topology: members, Log: slog.New(slog.NewTextHandler(&loggedAt, nil)),
-		}).direct(ctx)
+		}).Run(ctx))
 		for _, node := range []string{"a:1", "b:1"} {
 			require.Equal(t, 4, strings.Count(loggedAt.String(), "endpoint="+node), loggedAt.String())
 		}

@@ -20,10 +20,13 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // ErrCompacted means that no reachable node has the requested history any more.
 var ErrCompacted = errors.New("source: compacted")
+
+var errLag = errors.New("source: the node is behind the others")
 
 // Initial and maximum values of the per-node timeout. It doubles after a round in which a node timed
 // out, because a revision that deleted a million keys is slow to read on any node.
@@ -44,9 +47,9 @@ type Nodes struct {
 	topology *cluster.Client
 	dial     dialer
 
-	mu    sync.Mutex
-	first string
-	heads map[string]int64 // by node, from the last probe that it answered
+	mu       sync.Mutex
+	previous string           // the node that answered last
+	heads    map[string]int64 // by node, from the last probe that it answered
 	// current is set for each node whose last probe showed that it keeps up with the others.
 	current map[string]bool
 }
@@ -56,71 +59,44 @@ func NewNodes(follower *cluster.Client, dial dialer, prefer string) *Nodes {
 	return &Nodes{topology: follower, dial: dial, prefer: prefer, heads: map[string]int64{}, current: map[string]bool{}}
 }
 
-// order returns the nodes in the order to try them: the preferred one, the one that answered last, the connected
-// ones in random order, the degraded ones, and then the unreachable ones. If revision is not 0, the nodes that
-// are known to have it go before all others, followed by the current ones, which are about to have it.
-func (n *Nodes) order(revision int64) []string {
+// table returns the current routing table, with what the probes have found.
+func (n *Nodes) table() *routing.Table {
 	state, _ := n.topology.State()
+	table := (&routing.Table{Own: n.prefer}).With(state, time.Now())
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	var order, unreachable []string
-	for _, node := range state.Endpoints {
-		if state.Reports[node.Address] != nil {
-			order = append(order, node.Address)
-		} else {
-			unreachable = append(unreachable, node.Address)
+	for _, nodes := range [][]routing.Node{table.Nodes, table.Unlisted} {
+		for i := range nodes {
+			node := &nodes[i]
+			node.Head, node.KeepsUp = n.heads[node.Endpoint], n.current[node.Endpoint]
 		}
 	}
-	rand.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
-	order = append(order, unreachable...)
-	for _, node := range [...]string{n.first, n.prefer} {
-		if at := slices.Index(order, node); at > 0 {
-			order = slices.Insert(slices.Delete(order, at, at+1), 0, node)
-		}
-	}
-	for _, m := range state.Members {
-		if at := slices.Index(order, m.Address); m.Degraded != "" && state.Reports[m.Address] != nil && at >= 0 {
-			order = slices.Delete(order, at, at+1)
-			order = slices.Insert(order, len(order)-len(unreachable), m.Address)
-		}
-	}
-	var known, current, others []string
-	for _, node := range order {
-		switch {
-		case n.heads[node] >= revision:
-			known = append(known, node)
-		case n.current[node]:
-			current = append(current, node)
-		default:
-			others = append(others, node)
-		}
-	}
-	return slices.Concat(known, current, others)
+	return table
 }
 
-// replicas returns the current read replicas that have the revision, unless the hub has a node in its process.
-func (n *Nodes) replicas(revision int64) (nodes []string) {
-	state, _ := n.topology.State()
+// rank returns the addresses of all nodes, in the order to try them for a routing.Changes query.
+func (n *Nodes) rank(table *routing.Table, query routing.Query) (nodes []string) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
-	for node, report := range state.Reports {
-		if report.GetReplicaCurrent() && n.heads[node] >= revision && n.prefer == "" {
-			nodes = append(nodes, node)
-		}
+	query.Previous = n.previous
+	n.mu.Unlock()
+	query.Turn = rand.Uint32()
+	for _, candidate := range table.Rank(&query, nil) {
+		nodes = append(nodes, candidate.Endpoint)
 	}
 	return nodes
 }
 
-// each yields every node once, replicas first. It takes the order again for each node, because the probes may have found the
-// right one while the last was timing out.
+// each yields every node once, for a read of the history up to the revision. It ranks the nodes again each time,
+// because the probes may have found the right one while the last was timing out.
 func (n *Nodes) each(revision int64) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		for tried := []string{}; ; {
-			left := slices.DeleteFunc(append(n.replicas(revision), n.order(revision)...), func(node string) bool { return slices.Contains(tried, node) })
-			if len(left) == 0 || !yield(left[0]) {
+		query := routing.Query{Class: routing.Changes, Work: routing.Range, Revision: revision}
+		for {
+			nodes := n.rank(n.table(), query)
+			if len(nodes) == 0 || slices.Contains(query.Failed, nodes[0]) || !yield(nodes[0]) {
 				return
 			}
-			tried = append(tried, left[0])
+			query.Fail(nodes[0])
 		}
 	}
 }
@@ -162,7 +138,7 @@ func (n *Nodes) setCurrent(node string, current bool) {
 
 func (n *Nodes) answered(node string) {
 	n.mu.Lock()
-	n.first = node
+	n.previous = node
 	n.mu.Unlock()
 }
 
@@ -342,37 +318,4 @@ func (n *Nodes) previousFrom(ctx context.Context, node string, timeout time.Dura
 		return nil, fmt.Errorf("source: %s returned %d previous values for %d keys", node, found, len(keys))
 	}
 	return response.GetKvs(), nil
-}
-
-// Feed calls each with the changes that node applies from now on, until the stream fails or times
-// out, or each returns an error.
-func (n *Nodes) Feed(
-	ctx context.Context, node string, request *consensusv1.FeedRequest, clusterID uint64, each func(*feedv1.Message) error,
-) error {
-	conn, err := n.dial(node)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	watchdog := time.AfterFunc(n.topology.Timing().Of(timeout), cancel) // the first message may have to wait for a connection
-	defer watchdog.Stop()
-	stream, err := consensusv1.NewConsensusClient(conn).Feed(ctx, request)
-	if err != nil {
-		return fmt.Errorf("source: feed of %s: %w", node, err)
-	}
-	for {
-		m, err := stream.Recv()
-		if err != nil {
-			return fmt.Errorf("source: feed of %s: %w", node, err)
-		}
-		if m.GetClusterId() != clusterID {
-			return fmt.Errorf("source: node %s belongs to a different cluster (%x): check --consensus-endpoints", node, m.GetClusterId())
-		}
-		watchdog.Stop()
-		if err := each(m); err != nil {
-			return err
-		}
-		watchdog.Reset(n.topology.Timing().Of(silenceMax))
-	}
 }

@@ -2,12 +2,10 @@ package source
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
@@ -32,15 +30,13 @@ func (f *Feeder) probe(ctx context.Context) {
 	defer probing.Wait()
 	var previous round
 	for clock.Pause(ctx, clock.Next(probeEvery)) == nil {
-		f.mu.Lock()
-		f.busLags = f.busHead < f.probed && !f.busHeard.IsZero()
 		// A follower is usually a little behind the bus, so the previous round counts too.
-		rounds := [...]round{previous, {time.Now(), f.busHead}}
-		expected := max(previous.head, f.probed)
-		f.mu.Unlock()
+		rounds := [...]round{previous, {time.Now(), int64(f.follower.BusPosition())}}
+		expected := max(previous.head, f.probed.Load())
 		previous = rounds[1]
 		state, _ := f.config.Topology.State()
-		for _, node := range f.config.Nodes.order(0) {
+		for _, endpoint := range state.Endpoints {
+			node := endpoint.Address
 			if state.Reports[node] == nil { // unreachable, or of another history whose revisions mean nothing here
 				f.config.Nodes.has(node, 0)
 				continue
@@ -56,41 +52,24 @@ func (f *Feeder) probe(ctx context.Context) {
 // probeNode records one node's head revision. The node counts as current if it has the expected revision,
 // which is the highest one that the hub knew at the previous round of probes.
 func (f *Feeder) probeNode(ctx context.Context, node string, rounds []round, expected int64) {
-	head, err := f.head(ctx, node)
+	// The node keeps sending until the cancellation reaches it, so ask for little.
+	m, err := f.follower.Peek(ctx, node, &consensusv1.FeedRequest{Name: f.config.Name, LeasesOnly: true})
+	head := m.GetHeadRevision()
 	f.config.Nodes.has(node, head)
 	f.config.Nodes.setCurrent(node, err == nil && head >= expected)
 	if err != nil {
 		f.config.Log.Debug("cannot get a node's current revision", "endpoint", node, "error", err)
 		return
 	}
-	follows := f.follows(node)
 	f.mu.Lock()
-	if follows {
-		f.probed = max(f.probed, head)
-	}
 	for _, r := range rounds {
 		if head >= r.head && r.at.After(f.reached) {
 			f.reached = r.at
 		}
 	}
 	f.mu.Unlock()
-	if follows {
+	if f.follows(node) {
+		f.probed.Raise(head)
 		f.config.Know(head)
 	}
-}
-
-var errProbed = errors.New("source: probed")
-
-// head returns the latest revision that node has applied.
-func (f *Feeder) head(ctx context.Context, node string) (head int64, err error) {
-	// The node keeps sending until the cancellation reaches it.
-	request := &consensusv1.FeedRequest{Name: f.config.Name, LeasesOnly: true}
-	err = f.config.Nodes.Feed(ctx, node, request, f.config.ClusterID, func(m *feedv1.Message) error {
-		head = m.GetHeadRevision()
-		return errProbed
-	})
-	if errors.Is(err, errProbed) {
-		return head, nil
-	}
-	return 0, err
 }

@@ -10,7 +10,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/api"
-	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // Single answers one call that another member forwarded from its admin port, or a watch-hub's read barrier.
@@ -42,6 +42,8 @@ func (d *Dispatcher) ServeAdmin(ctx context.Context, call *consensusv1.Call) (*c
 	return answer, err
 }
 
+// retry runs a call here, and then at the leader, by the rules with which a proxy retries a write. A member knows the
+// leader from Raft, so it has no candidates to rank.
 func (d *Dispatcher) retry(
 	ctx context.Context, call *consensusv1.Call, here func(context.Context, *consensusv1.Call) (*consensusv1.Answer, error),
 ) (*consensusv1.Answer, error) {
@@ -52,9 +54,19 @@ func (d *Dispatcher) retry(
 		work = ctx
 	}
 	answer, err := here(work, call)
-	for err == nil && answer.GetNotProposed() {
-		const pause = 20 * time.Millisecond // wait for the next leader
-		leader := cmp.Or(answer.GetLeader(), d.backend.Raft.Status().Leader)
+	for attempt := 1; err == nil && answer.GetNotProposed(); attempt++ {
+		leadership, changed := d.backend.Raft.Leadership()
+		leader := cmp.Or(answer.GetLeader(), leadership.Leader)
+		if step := routing.Next(routing.Write, routing.NotProposed, attempt, leader != 0); step.After > 0 {
+			select {
+			case <-time.After(step.After):
+			case <-changed:
+				leadership, _ = d.backend.Raft.Leadership()
+				leader = leadership.Leader
+			case <-ctx.Done():
+				return nil, rpctypes.ErrGRPCTimeout
+			}
+		}
 		switch {
 		case leader == d.backend.MemberID:
 			answer, err = here(work, call)
@@ -62,12 +74,6 @@ func (d *Dispatcher) retry(
 			if answer, err = d.forward(work, leader, call); err != nil {
 				return nil, rpctypes.ErrGRPCTimeoutDueToLeaderFail // the leader may have received it
 			}
-		}
-		if err != nil || !answer.GetNotProposed() {
-			break
-		}
-		if clock.Pause(ctx, pause) != nil {
-			return nil, rpctypes.ErrGRPCTimeout
 		}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {

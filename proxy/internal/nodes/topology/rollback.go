@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
-	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/cluster/rollback"
 )
 
 // Position is how far the cluster's history is known to reach. No later linearizable read can return less.
-type Position = cluster.Position
+type Position = rollback.Position
 
 // Position returns the highest confirmed revision and the highest auth version seen.
 func (f *Follower) Position() Position {
@@ -18,7 +18,7 @@ func (f *Follower) Position() Position {
 // Confirm records the result of a read barrier that was sent after Position returned before. If the result is
 // lower, it returns false and makes the proxy exit: the proxy may believe that auth is off while it is on.
 func (f *Follower) Confirm(before, result Position) bool {
-	if err := cluster.CheckRollback(before, result); err != nil {
+	if err := rollback.Check(before, result); err != nil {
 		select {
 		case f.rolledBack <- err:
 		default:

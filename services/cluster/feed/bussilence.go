@@ -1,4 +1,4 @@
-package cluster
+package feed
 
 import (
 	"sync"
@@ -6,6 +6,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 // busSilenceMax is how long a service may get none of a leader's heartbeats over NATS.
@@ -21,7 +22,7 @@ type busSilence struct {
 }
 
 // check reports whether link has received nothing for too long, while one leader was in office.
-func (s *busSilence) check(now time.Time, link *consensusv1.BusLink, state *State) bool {
+func (s *busSilence) check(now time.Time, link *consensusv1.BusLink, state *cluster.State) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	limit := state.Timing.Of(busSilenceMax)

@@ -1,4 +1,4 @@
-package cluster
+package feed
 
 import (
 	"testing"
@@ -7,13 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 func TestTheBusIsSilentOnlyWhileMessagesAreDue(t *testing.T) {
 	var silence busSilence
 	now := time.Unix(1, 0)
 	link := &consensusv1.BusLink{Connected: true}
-	state := &State{Term: 1}
+	state := &cluster.State{Term: 1}
 	after := func(seconds int) (silent bool) {
 		for range seconds {
 			now = now.Add(time.Second)

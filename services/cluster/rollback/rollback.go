@@ -1,9 +1,15 @@
-package cluster
+// Package rollback notices that the nodes have returned with an older copy of their data. Such a cluster keeps its
+// generation, but uses revisions and other numbers again, so whatever a service remembers may be wrong.
+//
+// All services follow one rule: a service exits if a linearizable read lacks something that it saw before the read
+// began. That cannot detect a rollback after which the cluster has caught up by the time of the read.
+package rollback
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,13 +18,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
-
-// This file notices that the nodes have returned with an older copy of their data. Such a cluster keeps its
-// generation, but uses revisions and other numbers again, so whatever a service remembers may be wrong.
-//
-// All services follow one rule: a service exits if a linearizable read lacks something that it saw before the read
-// began. That cannot detect a rollback after which the cluster has caught up by the time of the read.
 
 // readTimeout limits the reads of one attempt, and retryPause is the wait after a failed one.
 const (
@@ -37,8 +39,8 @@ type Position struct {
 	LeaseSequence, Epoch uint64
 }
 
-// CheckRollback returns an error if the result of a linearizable read is behind what was seen before that read began.
-func CheckRollback(seen, result Position) error {
+// Check returns an error if the result of a linearizable read is behind what was seen before that read began.
+func Check(seen, result Position) error {
 	behind := func(what string, is, was any) error {
 		return fmt.Errorf("%w (%s %d, was %d)", errRolledBack, what, is, was)
 	}
@@ -55,9 +57,9 @@ func CheckRollback(seen, result Position) error {
 	return nil
 }
 
-// RollbackDetector applies the rule whenever the nodes may have restarted.
-type RollbackDetector struct {
-	Cluster *Client
+// Detector applies the rule whenever the nodes may have restarted.
+type Detector struct {
+	Cluster *cluster.Client
 	// Own is the address of the node in this process, or empty.
 	Own string
 	// Seen returns what the service has seen. The detector adds what leaders have reported.
@@ -66,33 +68,35 @@ type RollbackDetector struct {
 
 // Run reads the cluster's position in each new term and after each period without a leader. It returns an error
 // after a rollback, and nil when ctx is done.
-func (d RollbackDetector) Run(ctx context.Context) error {
+func (d Detector) Run(ctx context.Context) error {
 	if d.Own != "" { // the data of that node cannot be replaced while this process runs
 		<-ctx.Done()
 		return nil
 	}
 	var reported Position
 	var checkedTerm uint64
-	for attempt := 0; ctx.Err() == nil; {
+	query := routing.Query{Class: routing.Linearizable, Work: routing.Key}
+	for ctx.Err() == nil {
 		state, changed := d.Cluster.State()
 		leader := state.Reports[state.Member(state.Leader).Address]
 		reported.Auth = max(reported.Auth, api.AuthVersion(leader.GetAuthVersion()))
 		reported.Epoch = max(reported.Epoch, leader.GetLeaseMembership().GetEpoch())
 		if state.Leader == 0 {
-			checkedTerm, attempt = 0, 0 // older data can reach the same term again
+			checkedTerm, query.Failed = 0, nil // older data can reach the same term again
 		} else if state.Term != checkedTerm {
 			seen := d.Seen()
 			seen.Auth, seen.Epoch = max(seen.Auth, reported.Auth), max(seen.Epoch, reported.Epoch)
-			err := d.check(ctx, state, chooseNode(state, attempt), seen)
+			address := chooseNode(state, query)
+			err := d.check(ctx, state, address, seen)
 			if errors.Is(err, errRolledBack) {
 				return err
 			}
 			if err != nil {
-				attempt++
+				query.Fail(address)
 				_ = clock.Pause(ctx, state.Timing.Of(retryPause)) // the loop checks ctx
 				continue
 			}
-			checkedTerm, attempt = state.Term, 0
+			checkedTerm, query.Failed = state.Term, nil
 		}
 		select {
 		case <-changed:
@@ -102,26 +106,18 @@ func (d RollbackDetector) Run(ctx context.Context) error {
 	return nil
 }
 
-// chooseNode returns the address for an attempt: first the leader's, and then each reachable member's in turn.
-func chooseNode(state *State, attempt int) string {
-	var reachable []string
-	for _, m := range state.Members {
-		if state.Reports[m.Address] == nil {
-			continue
-		}
-		if attempt == 0 && m.ID == state.Leader {
-			return m.Address
-		}
-		reachable = append(reachable, m.Address)
+// chooseNode returns the leader's address, and after failures that of each member that serves linearizable reads in
+// turn. It returns "" if there is none.
+func chooseNode(state *cluster.State, query routing.Query) string {
+	if len(query.Failed) == 0 {
+		query.Hint = state.Leader
 	}
-	if len(reachable) == 0 {
-		return ""
-	}
-	return reachable[attempt%len(reachable)]
+	address, _ := new(routing.Table).With(state, time.Now()).First(query)
+	return address
 }
 
-// check compares seen with linearizable reads at one node. It returns CheckRollback's error, or that of a read.
-func (d RollbackDetector) check(ctx context.Context, state *State, address string, seen Position) error {
+// check compares seen with linearizable reads at one node. It returns Check's error, or that of a read.
+func (d Detector) check(ctx context.Context, state *cluster.State, address string, seen Position) error {
 	if address == "" {
 		return errors.New("no member is reachable")
 	}
@@ -141,7 +137,7 @@ func (d RollbackDetector) check(ctx context.Context, state *State, address strin
 			return err
 		}
 	}
-	return CheckRollback(seen, result)
+	return Check(seen, result)
 }
 
 // readBarrier returns the revision and the auth version.
