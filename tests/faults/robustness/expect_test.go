@@ -42,11 +42,9 @@ type situation struct {
 	// learner has just joined. No expectation at another process depends on it, or on the nonvoters.
 	learner   string
 	nonvoters []string
-	// mixed is set while some processes run the latest release instead of the build under test.
-	mixed  bool
-	leader string                 // of the highest term, or ""
-	up     []string               // the running services and members
-	links  map[relay.Link]quality // by dialler and target
+	leader    string                 // of the highest term, or ""
+	up        []string               // the running services and members
+	links     map[relay.Link]quality // by dialler and target
 	// hung are the members whose disks hang. With keepsDegraded, the other processes keep using them.
 	hung          []string
 	keepsDegraded bool
@@ -247,8 +245,7 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 		expect(e.renewals, max(reach, owner), "leaves keepalives unanswered")
 		expect(!e.overdue, max(reach, owner), "makes clients give up renewed leases")
 		suspect(e.silent, "keeps a stale watch open", silenceBound)
-		// In the latest release, a member that does not vote keeps naming the last leader.
-		suspect(!e.prompt && s.leaderless() && (!s.mixed || len(s.nonvoters) == 0), "lets a call that requires a leader wait", serviceBound)
+		suspect(!e.prompt && s.leaderless(), "lets a call that requires a leader wait", serviceBound)
 		suspect(e.slow && s.calm(name), "stays slower than before the faults", impairedBound)
 		serves = e.reads && e.writes && e.watches
 		failing = !e.reads || !e.writes || !e.watches && hubs == intact && s.disks() == intact

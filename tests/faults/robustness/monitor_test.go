@@ -56,8 +56,8 @@ type monitor struct {
 	roundTrip time.Duration
 	// swapped is set while two members are at each other's address, and so at each other's distance from a caller.
 	swapped bool
-	// mixed is as in situation. full is set while the quota is being filled, and nothing is expected.
-	mixed, full bool
+	// full is set while the quota is being filled, and nothing is expected.
+	full bool
 	// acknowledged is the highest revision that a probe has written.
 	acknowledged int64
 	// shown is the highest revision that a probe has received in any way, and ended has the leases whose end one has.
@@ -80,7 +80,8 @@ func startMonitor(ctx context.Context, t *testing.T, x *trial) *monitor {
 	t.Helper()
 	r := x.run
 	m := &monitor{
-		run: r, outage: x.outage, starved: x.starved, report: func(text string) { x.violation(t, text) }, now: recent, acknowledged: 1, mixed: x.config.on("mixed"),
+		run: r, outage: x.outage, starved: x.starved, report: func(text string) { x.violation(t, text) },
+		now: recent, acknowledged: 1,
 		probes: map[string]*probe{}, leases: map[int64]*keptLease{}, ended: map[int64]bool{},
 		early: x.config.commitsEarly() && x.config.on("simulated"), keepsDegraded: x.config.on("keep-degraded"),
 	}
@@ -122,7 +123,7 @@ func (m *monitor) situation() situation {
 	idle := append(except(ofKind(running, "node"), slices.Concat(voters, m.run.nonvoters, []string{m.learner})...), m.unfit...)
 	written := func(p *probe) bool { return m.now-p.written < recent }
 	return situation{
-		standalone: m.run.standalone(), voters: voters, learner: m.learner, nonvoters: m.run.nonvoters, leader: m.leader, mixed: m.mixed,
+		standalone: m.run.standalone(), voters: voters, learner: m.learner, nonvoters: m.run.nonvoters, leader: m.leader,
 		up: except(running, idle...), links: m.outage.qualities(),
 		hung: m.outage.hungDisks(), keepsDegraded: m.keepsDegraded,
 		unwritten: !slices.ContainsFunc(slices.Collect(maps.Values(m.probes)), written),

@@ -77,14 +77,12 @@ func (x *trial) retire(t *testing.T, signal syscall.Signal, name string) {
 // rollBackAndUpgrade moves every process to the latest release and back.
 func rollBackAndUpgrade(t *testing.T, x *trial, _ []string) {
 	order := append(slices.Clone(x.nonvoters), x.upgradeOrder(t)...)
-	x.monitor.locked(func() { x.monitor.mixed = true })
 	for _, name := range slices.Backward(order) {
 		x.restart(t, name, func() { x.configure(t, name, framework.Released) })
 	}
 	for _, name := range order {
 		x.restart(t, name, func() { x.configure(t, name, x.buildOf(name)) })
 	}
-	x.monitor.locked(func() { x.monitor.mixed = x.config.on("mixed") })
 }
 
 // replaceMember removes a running voter and adds it again, as etcd's manual does.

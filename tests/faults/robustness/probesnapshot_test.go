@@ -34,7 +34,7 @@ func (p *probe) checkSnapshot(ctx context.Context, client *clientv3.Client, path
 		// An endpoint that has been without a leader for a while may send what it has. A leader that restarts counts as
 		// running, but does not answer.
 		hadLeader := p.leader != "" && p.now-p.leaderSeen < recent && max(p.excused, p.leaderSince) < begun-recent
-		if err != nil || revision < least && hadLeader && !p.mixed {
+		if err != nil || revision < least && hadLeader {
 			p.report(fmt.Sprintf("%s sends a snapshot without acknowledged writes: revision %d after a write at %d (%v)", p.name, revision, least, err))
 		}
 	})

@@ -303,7 +303,7 @@ func (r *run) keptLive(ctx context.Context, t *testing.T) {
 func (r *run) check(t *testing.T, head int64, stored *clientv3.GetResponse) {
 	t.Helper()
 	begun := time.Now()
-	r.CompactsPrevious = r.CompactsPrevious || r.oracle()
+	r.CompactsPrevious = r.oracle()
 	joined, violations := history.Check(r.Record, checkTimeout)
 	if joined.Head() != head {
 		violations = append(violations, history.Violation{Check: "end", Text: fmt.Sprintf("the watches saw %d revisions, the store has %d", joined.Head(), head)})

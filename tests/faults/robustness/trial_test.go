@@ -88,7 +88,7 @@ func (x *trial) startClients(t *testing.T) {
 	for _, name := range x.nonvoters {
 		x.admit(t, name)
 	}
-	x.slowdown, x.uncompacted, x.CompactsPrevious = lightLoad, !x.config.on("compaction"), x.config.on("mixed")
+	x.slowdown, x.uncompacted = lightLoad, !x.config.on("compaction")
 	if x.config.on("compression") { // values then shrink only against each other
 		x.Padding = incompressible(0, 200)
 	}

@@ -58,7 +58,6 @@ func (r *run) replace(t *testing.T, name string, build func(testing.TB, string) 
 // restart is like replace, with a function that changes the build.
 func (r *run) restart(t *testing.T, name string, change func()) {
 	t.Helper()
-	r.CompactsPrevious = true // the build before or after is a release
 	r.during(func() {
 		require.Contains(t, r.Running(), name)
 		r.stop(t, syscall.SIGTERM, name)

@@ -278,7 +278,7 @@ func TestChecksAllow(t *testing.T) {
 			s.kept.Revoke(200 * ms)
 			s.kept.Went(Gone{201 * ms, "keepalive"})
 		},
-		"a previous value that an earlier release omits after a compaction": func(s *sample) {
+		"a previous value that etcd omits after a compaction": func(s *sample) {
 			s.CompactsPrevious = true
 			s.AddCompaction(Compaction{Revision: 3, Call: 30 * ms})
 			event(s.all, 1).Prev = nil

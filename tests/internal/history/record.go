@@ -8,8 +8,8 @@ import (
 
 // Record holds the observations of all clients of a cluster. It is safe for concurrent use.
 type Record struct {
-	// CompactsPrevious is set before the check if etcd or an earlier release has served watches. Those omit any previous
-	// value that a compaction has removed, and their headers may cover events that are still to come.
+	// CompactsPrevious is set before the check if etcd has served watches. It omits any previous
+	// value that a compaction has removed, and its headers may cover events that are still to come.
 	CompactsPrevious bool
 
 	mu          sync.Mutex
