@@ -72,7 +72,9 @@ type Follower struct {
 
 // NewFollower returns a Follower, which does nothing until Run is called.
 func NewFollower(config Config) *Follower {
-	return &Follower{config: config, disconnected: make(chan struct{}, 1), stops: logging.Limiter{Interval: time.Minute}}
+	return &Follower{
+		config: config, disconnected: make(chan struct{}, 1), stops: logging.Limiter{Interval: time.Minute},
+	}
 }
 
 // Run follows the feed, which the bus carries under the subject, until ctx ends. The service must have chosen its

@@ -60,7 +60,9 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 		if _, err := stream.Recv(); err != nil {
 			return err
 		}
-		report := &consensusv1.Topology{ClusterId: clusterID, MemberId: n.id, Leader: 1, Term: 1, Release: version.Holdfast}
+		report := &consensusv1.Topology{
+			ClusterId: clusterID, MemberId: n.id, Leader: 1, Term: 1, Release: version.Holdfast,
+		}
 		if err := stream.Send(report); err != nil {
 			return err
 		}
@@ -94,7 +96,7 @@ func simulate(t *testing.T, test func(*testing.T, *rig)) {
 		r.bus.began, r.a.began, r.b.began, r.a.id, r.b.id = time.Now(), time.Now(), time.Now(), 1, 2
 		nodes := map[string]*node{"a:1": &r.a, "b:1": &r.b}
 		client := cluster.New(cluster.Config{
-			Endpoints: []string{"a:1", "b:1"}, Log: log, Announcement: &consensusv1.Announcement{},
+			Endpoints: []string{"a:1"}, Log: log, Announcement: &consensusv1.Announcement{},
 			Dial: func(address string) (cluster.Conn, error) {
 				c := inprocess.New(address)
 				consensusv1.RegisterConsensusServer(c, nodes[address])
@@ -115,10 +117,11 @@ func simulate(t *testing.T, test func(*testing.T, *rig)) {
 		})
 		var running sync.WaitGroup
 		defer running.Wait()
-		ctx, cancel := context.WithCancel(t.Context())
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		running.Go(func() { client.Run(ctx) })
-		await.Until(ctx, client.State, func(s *cluster.State) bool { return len(s.Reports) == len(nodes) })
+		_, joined := await.Until(ctx, client.State, func(s *cluster.State) bool { return s.ClusterID != 0 })
+		require.True(t, joined)
 		running.Go(func() { assert.NoError(t, r.Run(ctx, "changes")) })
 		running.Go(func() {
 			r.bus.publish(ctx, func(m *feedv1.Message) { assert.NoError(t, messages.PublishValue("changes", nil, m)) })

@@ -139,7 +139,7 @@ func (f *Follower) stream(
 			return fmt.Errorf("feed: stream from %s: %w", node, err)
 		}
 		if id := m.GetClusterId(); id != state.ClusterID {
-			return fmt.Errorf("feed: node %s belongs to a different cluster (%x): check --consensus-endpoints", node, id)
+			return fmt.Errorf("feed: node %s belongs to another cluster (%x): check --consensus-endpoints", node, id)
 		}
 		watchdog.Stop()
 		if err := each(m); err != nil {

@@ -51,7 +51,8 @@ func parseTable(t *testing.T, d *datadriven.TestData) *Table {
 		head, _ := strconv.ParseInt(option(words, "head"), 10, 64)
 		table.Nodes = append(table.Nodes, Node{
 			Applied: applied, Head: head, KeepsUp: is("keeps-up"),
-			ID: uint64(len(table.Nodes) + 1), Endpoint: words[0], Zone: option(words, "zone"), Degraded: option(words, "degraded"),
+			ID: uint64(len(table.Nodes) + 1), Endpoint: words[0],
+			Zone: option(words, "zone"), Degraded: option(words, "degraded"),
 			Learner: is("learner") || is("replica"), Replica: is("replica"), Up: !is("down"), Unhealthy: is("unhealthy"), Overtaken: is("overtaken"),
 			Follows: table.HasLeader() && !is("down") && !is("unhealthy") && !is("lags") && !is("learner"),
 		})

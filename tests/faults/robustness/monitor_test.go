@@ -123,8 +123,9 @@ func (m *monitor) situation() situation {
 	idle := append(except(ofKind(running, "node"), slices.Concat(voters, m.run.nonvoters, []string{m.learner})...), m.unfit...)
 	written := func(p *probe) bool { return m.now-p.written < recent }
 	return situation{
-		standalone: m.run.standalone(), voters: voters, learner: m.learner, nonvoters: m.run.nonvoters, leader: m.leader,
-		up: except(running, idle...), links: m.outage.qualities(),
+		standalone: m.run.standalone(), voters: voters, learner: m.learner, nonvoters: m.run.nonvoters,
+		leader: m.leader,
+		up:     except(running, idle...), links: m.outage.qualities(),
 		hung: m.outage.hungDisks(), keepsDegraded: m.keepsDegraded,
 		unwritten: !slices.ContainsFunc(slices.Collect(maps.Values(m.probes)), written),
 	}
