@@ -40,7 +40,7 @@ type NATSConfig struct {
 	// InProcess is an optional embedded nats-server. If it is set, URL is not dialed.
 	InProcess InProcess
 	// Restricted, if not nil, reports whether the cluster shuts out some clients. While it does, the bus is Exposed
-	// unless its server demands credentials. An embedded server never counts as one.
+	// unless its server shuts out callers without credentials. An embedded server never counts as one.
 	Restricted func() bool
 	// Metrics, if not nil, registers the connection state and the count of dropped messages. Only
 	// one connection per process may set it.
@@ -81,9 +81,12 @@ type natsBus struct {
 	received    atomic.Uint64
 	denials     denials
 
-	restricted         func() bool  // may be nil
-	certified          *atomic.Bool // see credentials
-	demandsCredentials atomic.Bool  // of the server that was connected last
+	restricted func() bool // may be nil
+	hasTLS     bool
+	// private is set if the server that was connected last shuts out callers without credentials. connections counts
+	// the connections, so that a late check of an earlier one is dropped.
+	private     atomic.Bool
+	connections atomic.Uint64
 
 	warnings  logging.Limiter
 	inProcess bool        // the server is embedded
@@ -122,7 +125,7 @@ func NewNATS(config NATSConfig) (Bus, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.restricted, b.certified = config.Restricted, identity.certified
+	b.restricted, b.hasTLS = config.Restricted, config.TLS != nil
 	if config.Metrics != nil {
 		b.show(config.Metrics)
 	}
@@ -256,6 +259,7 @@ func (b *natsBus) options(name string) []nats.Option {
 func (b *natsBus) connected(c *nats.Conn) {
 	// A server sends the payload limit of an account only after its answer to the first ping.
 	_ = c.FlushTimeout(connectWithin) // a lost connection has its own callback
+	b.checkPrivacy(c)
 	before := b.setConnection(c)
 	b.logger.Info("bus connected", "server", c.ConnectedAddr()) // not the URL: nats.go masks a password in it, but not a token
 	notify(before, Reconnect)
@@ -282,7 +286,6 @@ func (b *natsBus) setConnection(c *nats.Conn) []*natsSubscription {
 	before := b.currentLocked()
 	if c != nil {
 		b.conn.Store(c)
-		b.demandsCredentials.Store(!b.inProcess && (b.certified.Swap(false) || c.AuthRequired()))
 		most := c.MaxPayload()
 		b.carries.Store(min(PayloadBytesMax, most-most/256)) // leave space for the header
 		for _, s := range before {

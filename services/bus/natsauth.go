@@ -1,7 +1,6 @@
 package bus
 
 import (
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -11,12 +10,12 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
@@ -49,8 +48,6 @@ func serverNames(urls string) string {
 type credentials struct {
 	tls         *certs.Store
 	creds, nkey *certs.Watched[user]
-	// certified is set once a server has asked for the client certificate.
-	certified *atomic.Bool
 }
 
 // user is a NATS identity, read from a creds file (a JWT and its NKey seed) or a file with only a seed.
@@ -61,7 +58,7 @@ type user struct {
 }
 
 func loadCredentials(config NATSConfig, logger *slog.Logger) (c credentials, err error) {
-	c.tls, c.certified = config.TLS, new(atomic.Bool)
+	c.tls = config.TLS
 	inURL := slices.ContainsFunc(parseServers(config.URL), func(u *url.URL) bool { return u.User != nil })
 	switch {
 	case config.CredsFile != "" && config.NKeyFile != "":
@@ -77,7 +74,11 @@ func loadCredentials(config NATSConfig, logger *slog.Logger) (c credentials, err
 }
 
 func parseSeed(contents [][]byte) (user, error) {
-	key, err := nkeys.ParseDecoratedUserNKey(contents[0])
+	text, err := config.Credential(contents[0])
+	if err != nil {
+		return user{}, err
+	}
+	key, err := nkeys.ParseDecoratedUserNKey([]byte(text + "\n"))
 	if err != nil {
 		return user{}, fmt.Errorf("found no valid user seed, which starts with SU: %w", err)
 	}
@@ -90,7 +91,8 @@ func parseCreds(contents [][]byte) (user, error) {
 	if err != nil {
 		return user{}, err
 	}
-	if u.jwt, err = nkeys.ParseDecoratedJWT(contents[0]); err != nil {
+	text, _ := config.Credential(contents[0]) // parseSeed has decoded it too
+	if u.jwt, err = nkeys.ParseDecoratedJWT([]byte(text + "\n")); err != nil {
 		return user{}, err
 	}
 	// Given a file without a JWT, nkeys returns the seed, which must not be sent to the server.
@@ -125,12 +127,6 @@ func jwtSubject(jwt string) (subject string, ok bool) {
 func (c credentials) apply(o *nats.Options) error {
 	if c.tls != nil {
 		o.Secure, o.TLSConfig = true, c.tls.ClientConfig()
-		if certificate := o.TLSConfig.GetClientCertificate; certificate != nil {
-			o.TLSConfig.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-				c.certified.Store(true)
-				return certificate(request)
-			}
-		}
 		o.RootCAsCB = func() (*x509.CertPool, error) { return c.tls.ClientConfig().RootCAs, nil }
 	}
 	if c.creds != nil {

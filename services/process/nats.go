@@ -48,8 +48,8 @@ func (p *Process) Bus() (bus.Bus, error) {
 		if !nats.Connected() || !bus.Exposed(nats) {
 			return ""
 		}
-		return "NATS demands no credentials while clients are restricted, so changes use direct streams: " +
-			"give NATS users, and set --nats-creds-file, --nats-nkey-file or --nats-cert-file"
+		return "NATS admits callers without credentials while clients are restricted, so changes use direct streams: " +
+			"make every NATS user log in, and set --nats-creds-file, --nats-nkey-file or --nats-cert-file"
 	})
 	return nats, nil
 }

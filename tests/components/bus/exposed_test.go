@@ -1,6 +1,8 @@
 package bus
 
 import (
+	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -9,10 +11,17 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 )
 
-// Credentials in the settings prove nothing, because a server without users ignores them.
+// Credentials in the settings prove nothing, because a server without users ignores them. Nor does a server's claim
+// that it demands them.
 func TestARestrictedClusterUsesOnlyAServerThatDemandsCredentials(t *testing.T) {
 	files := makeCerts(t)
 	nats := files.files("nats")
+	// guest returns the configuration of a server that admits a caller without credentials, with these permissions.
+	guest := func(permissions string) string {
+		const users = "authorization {users: [{user: me, password: mine}, {user: guest, permissions: {%s}}]}"
+		return fmt.Sprintf(users, permissions) + "\nno_auth_user: guest"
+	}
+	const me = "nats://me:mine@"
 	for name, c := range map[string]struct {
 		server, url string
 		tls, used   bool
@@ -20,6 +29,18 @@ func TestARestrictedClusterUsesOnlyAServerThatDemandsCredentials(t *testing.T) {
 		"no users":             {url: "nats://user:password@"},
 		"a password":           {server: "authorization {user: me, password: mine}", url: "nats://me:mine@", used: true},
 		"a client certificate": {server: mutualTLS(nats), url: "tls://", tls: true, used: true},
+		"only a system account": {
+			server: "accounts {$SYS {users: [{user: admin, password: secret}]}}", url: "nats://",
+		},
+		"a guest":                  {server: guest(`publish: ">", subscribe: ">"`), url: me},
+		"a guest that only reads":  {server: guest(`publish: "other.>", subscribe: "holdfast.*.changes"`), url: me},
+		"a guest that only writes": {server: guest(`publish: "holdfast.*.leases", subscribe: "other.>"`), url: me},
+		"a guest of other subjects": {
+			server: guest(`publish: "other.>", subscribe: ["other.>", "holdfast.*.lease.events"]`), url: me, used: true,
+		},
+		"an optional certificate": {
+			server: strings.Replace(mutualTLS(nats), "verify: true", "verify: optional", 1), url: "tls://", tls: true,
+		},
 		"an unused certificate": {
 			server: "tls {cert_file: \"" + nats.CertFile + "\", key_file: \"" + nats.KeyFile + "\"}", url: "tls://", tls: true,
 		},
