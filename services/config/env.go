@@ -27,6 +27,18 @@ func environment(env []string) map[string]string {
 	return vars
 }
 
+// Variables returns the sorted names of the variables in env from which Parse would take a setting.
+func (s *Set) Variables(env []string) (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(environment(env))) {
+		flag := s.Flags().Lookup(flagName(name))
+		isFlag := flag != nil && EnvName(flag.Name) == name && !askedFor(flag.Name)
+		if isFlag || s.rootPassword != nil && (name == envRootPassword || name == envRootPasswordFile) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // lookup returns the value of a variable, and whether it is set, even to the empty string.
 func lookup(env []string, name string) (value string, ok bool) {
 	for _, entry := range slices.Backward(env) {

@@ -25,7 +25,7 @@ type fileReader struct {
 }
 
 // fromFile reads the configuration file, a YAML mapping from flag names to values. A key without a
-// value is ignored, because etcd's sample file lists every key.
+// value is ignored, because etcd's sample file lists every key; but see mustNotBeEmpty.
 func (p *parser) fromFile(name string, read func(string) ([]byte, error)) []setting {
 	data, err := read(name)
 	if err != nil {
@@ -120,6 +120,8 @@ func (r *fileReader) key(path string, value *yaml.Node) {
 	switch {
 	case !isSection && !isNested && (flag == nil || path == flagConfigFile || askedFor(path)):
 		r.unknown(path)
+	case isEmpty(value) && flag != nil && !isNested && mustNotBeEmpty(flag.Name) && !r.isEtcds(flag):
+		r.problems = append(r.problems, EmptyProtection(from))
 	case isNull(value):
 	case isSection && value.Kind == yaml.MappingNode:
 		r.mapping(path+".", value)
@@ -169,6 +171,14 @@ func (r *fileReader) keysOf(section string) (keys []string) {
 }
 
 func isNull(node *yaml.Node) bool { return node.ShortTag() == "!!null" }
+
+func isEmpty(node *yaml.Node) bool { return isNull(node) || node.Value == "" && len(node.Content) == 0 }
+
+// mustNotBeEmpty reports whether an empty key would turn off a protection without notice. etcd's keys may be empty
+// all the same, because its sample file and the templates that follow it have them so.
+func mustNotBeEmpty(flag string) bool {
+	return hasWord(ownFlags, flag) && (IsProtection(flag) || flag == "audit-log")
+}
 
 // flagText converts a value to the syntax of flag. If ignored is set, the flag has no effect in this program,
 // so a list is accepted whatever the flag's type.

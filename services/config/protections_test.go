@@ -20,6 +20,7 @@ func start(line string) error {
 		f.Var(config.NewURLs(config.Listen, "https://127.0.0.1:2"), "listen-peer-urls", "")
 		f.Var(config.NewURLs(config.Listen), "listen-metrics-urls", "")
 		f.String("bus-users-file", "", "")
+		f.String("audit-log", "", "")
 		f.String("host-whitelist", "*", "")
 		set.DeclareRootPassword(f, new(string))
 	})
@@ -65,6 +66,11 @@ func TestLostProtectionStopsTheStart(t *testing.T) {
 		{"ETCD_CLIENT_CERT_AUTH=", "^ETCD_CLIENT_CERT_AUTH is empty"},
 		{"HOLDFAST_BUS_USERS_FILE=", "^HOLDFAST_BUS_USERS_FILE is empty"},
 		{"--initial-root-password-file=", "^--initial-root-password-file is empty"},
+		{"--config-file=initial-root-password-file:", "^key initial-root-password-file in .* is empty"},
+		{"--config-file=initial-root-password-file:''", "^key initial-root-password-file in .* is empty"},
+		{"--config-file=cluster-secret-file:~", "^key cluster-secret-file in .* is empty"},
+		{"--config-file=client-cert-allowed-cn:[]", "^key client-cert-allowed-cn in .* is empty"},
+		{"--config-file=audit-log:", "^key audit-log in .* is empty"},
 	} {
 		if err := start(c[0]); assert.Error(t, err, c[0]) {
 			assert.Regexp(t, c[1], err.Error())
@@ -78,6 +84,7 @@ func TestLostProtectionStopsTheStart(t *testing.T) {
 		"--peer-trusted-ca-file=ca" + plainPeers,
 		"--config-file=trusted-ca-file:ca ETCD_TRUSTED_CA_FILE=ca ETCD_CFG_TRUSTED_CA_FILE=ca",
 		"--config-file=trusted-ca-file:'' ETCD_CLIENT_CERT_AUTH=false ETCD_TRUSTED_CA_FILE=",
+		"--config-file=trusted-ca-file:;peer-cert-allowed-cn:;host-whitelist:",
 		"ETCD_CLIENT_CERT_AUTH=true --client-cert-auth=false",
 		"ETCD_TRUSTED_CA_FILE= --trusted-ca-file=ca",
 		"ETCD_CERT_FILE= ETCD_KEY_FILE= ETCD_TRUSTED_CA_FILE= ETCD_CLIENT_CERT_AUTH=false",

@@ -48,11 +48,14 @@ func (p *parser) readRootPassword(src Source) {
 	switch {
 	case file != "":
 		data, err := src.ReadFile(file)
+		if err == nil {
+			password, err = Credential(data)
+		}
 		if err != nil {
 			p.problem("cannot read the file in %s: %s", from, err)
 			return
 		}
-		password, from = strings.TrimRight(string(data), "\r\n"), "the password in "+file
+		from = "the password in " + file
 	case !hasPassword && !hasFile && hasOwnPrefix(src.Env):
 		p.problem("%sROOT_PASSWORD is unknown, so auth would be off: use %s or --%s",
 			oursPrefix, envRootPassword, flagRootPassword)

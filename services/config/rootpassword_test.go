@@ -14,7 +14,7 @@ import (
 func TestRootPassword(t *testing.T) {
 	files := map[string]string{
 		"pw": "from file\r\n", "blank": "\n", "long": strings.Repeat("x", 73), "binary": "\xff", "empty.yml": "{}",
-		"pw.yml": "initial-root-password-file: pw",
+		"pw.yml": "initial-root-password-file: pw", "bom": "\ufefffrom file \r\n", "utf16": "\xff\xfep\x00w\x00\n\x00",
 	}
 	read := func(name string) ([]byte, error) {
 		if text, ok := files[name]; ok {
@@ -26,6 +26,8 @@ func TestRootPassword(t *testing.T) {
 	for _, c := range []struct{ env, args, password, problem string }{
 		{},
 		{args: flag + "pw", password: "from file"},
+		{args: flag + "bom", password: "from file"},
+		{args: flag + "utf16", password: "pw"},
 		{args: "--config-file=pw.yml", password: "from file"},
 		{env: variable + "secret", password: "secret"},
 		{env: variable + "secret", args: "--config-file=empty.yml", password: "secret"},

@@ -9,10 +9,10 @@ import (
 	"unicode/utf8"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/config"
 )
 
 // password supplies a user's password, whose file may change before or after the cluster does. It is safe for
@@ -46,8 +46,8 @@ func ReadPassword(file string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data) // PowerShell writes UTF-16
-	exact, plain := strings.TrimRight(string(data), "\r\n"), strings.TrimSpace(string(text))
+	plain, err := config.Credential(data)
+	exact := strings.TrimRight(string(data), "\r\n")
 	switch {
 	case err != nil || !utf8.ValidString(plain):
 		return nil, fmt.Errorf("%s is not UTF-8 text", file)

@@ -53,6 +53,8 @@ type options struct {
 	order
 	command []string // empty: run until a signal arrives
 	env     []string
+	// ignored names the variables in env that would configure a server.
+	ignored []string
 
 	// For kill and start.
 	endpoints string
@@ -72,7 +74,7 @@ func declare(f *pflag.FlagSet) command.Run {
 		"For kill and start: the cluster. Defaults to "+endpointsVariable+", or else 127.0.0.1:2379.")
 	f.BoolVar(&o.wipe, "wipe", false, "For start: delete the member's data first, so that it replaces itself.")
 	return func(ctx context.Context, in command.Input) error {
-		o.env = in.Env
+		o.env, o.ignored = in.Env, in.ServerVariables
 		return o.dispatch(ctx, f, in.Stdout, in.Stderr)
 	}
 }
@@ -117,6 +119,10 @@ func (o *options) dispatch(ctx context.Context, f *pflag.FlagSet, stdout, stderr
 			o.Port, o.Members, portStep)
 	case hasDashes && len(o.command) == 0:
 		return command.BadInput("a command must follow --")
+	case o.ListenAll && len(o.ignored) > 0: // on loopback, they are probably meant for another cluster
+		return command.BadInput("with --listen-all, dev would serve other hosts and ignore %s: unset each, and pass "+
+			"its flag with --member-flag, as in --member-flag=--initial-root-password-file=FILE",
+			strings.Join(o.ignored, ", "))
 	}
 	if err := checkMemberFlags(o.MemberFlags); err != nil {
 		return err

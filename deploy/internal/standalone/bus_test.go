@@ -13,8 +13,9 @@ import (
 
 func TestBadBusUsersFile(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                         "must end with a newline",
-		"a:s3cret >\nb:s3c":        "must end with a newline",
+		"":                         "is empty",
+		"a:s3cret >\nb:s3c":        "line 2: no subjects",
+		"a:s3cret # >\n":           "line 1: no subjects",
 		"# comment\n\ns3cret >\n":  "line 3: expected NAME:PASSWORD",
 		"s3cret: >\n":              "line 1: expected NAME:PASSWORD",
 		"a:s3cret\n":               "line 1: no subjects",
@@ -27,6 +28,16 @@ func TestBadBusUsersFile(t *testing.T) {
 		require.ErrorContains(t, err, path)
 		require.NotContains(t, err.Error(), "s3c")
 		require.True(t, failure.Is(err, failure.Config), "%v", err)
+	}
+}
+
+func TestBusUsersFileAsPeopleSaveIt(t *testing.T) {
+	for _, text := range []string{"a:s3#cret x", "\ufeffa:s3#cret x\r\n", "# users\na:s3#cret x # formerly > too\n"} {
+		users, err := parseBusUsers([][]byte{[]byte(text)})
+		require.NoError(t, err, "%q", text)
+		want := passwordUser("a", "s3#cret")
+		want.subjects = []string{"x"}
+		require.Equal(t, []busUser{want}, users, "%q", text)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nkeys"
 
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
@@ -89,15 +90,17 @@ func (u busUser) subscriber() *server.User {
 // parseBusUsers parses --bus-users-file. Each line has NAME:PASSWORD or a public user NKey, and then
 // the subjects that the user may subscribe to. Errors do not quote the file.
 func parseBusUsers(contents [][]byte) ([]busUser, error) {
-	text := string(contents[0])
-	// A truncated last line would grant a shorter password or other subjects.
-	if !strings.HasSuffix(text, "\n") {
-		return nil, errors.New("the file is incomplete: it must end with a newline")
+	if len(contents[0]) == 0 { // it is probably being written
+		return nil, errors.New("the file is empty: add a user, or a comment to admit none")
+	}
+	lines, err := config.CredentialLines(contents[0])
+	if err != nil {
+		return nil, err
 	}
 	var users []busUser
-	for i, line := range strings.Split(text, "\n") {
+	for i, line := range lines {
 		fields := strings.Fields(line)
-		if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
+		if len(fields) == 0 {
 			continue
 		}
 		user, err := parseBusUser(fields[0], fields[1:])

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/unicode"
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
 )
@@ -53,12 +54,28 @@ func TestUnusableSecrets(t *testing.T) {
 	require.ErrorContains(t, New().LoadSecret(path, false, slog.Default()), "--cluster-secret-file")
 	for text, want := range map[string]string{
 		"": "empty", "\r\n": "empty", "a secret that is long\nhunter2": "fewer than 16",
+		"# Ansible managed: do not edit\n": "empty", "hunter2 # a comment that is long": "fewer than 16",
 	} {
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		err := New().LoadSecret(path, true, slog.Default())
 		require.ErrorContains(t, err, want)
 		require.True(t, failure.Is(err, failure.Config))
 		require.NotContains(t, err.Error(), "hunter2")
+	}
+}
+
+func TestSecretFileAsPeopleSaveIt(t *testing.T) {
+	const secret = "a secret with a#sign"
+	want, err := parseSecrets([][]byte{[]byte(secret)})
+	require.NoError(t, err)
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(secret + "\r\n")
+	require.NoError(t, err)
+	for _, text := range []string{
+		"# Ansible managed\n" + secret + "\n", "\ufeff# short\r\n\r\n  " + secret + "\t# the new one\r\n", utf16,
+	} {
+		got, err := parseSecrets([][]byte{[]byte(text)})
+		require.NoError(t, err, "%q", text)
+		require.Equal(t, want, got, "%q", text)
 	}
 }
 

@@ -1,7 +1,6 @@
 package peerauth
 
 import (
-	"bytes"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
@@ -13,14 +12,16 @@ import (
 	"path/filepath"
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 // secretBytesMin is the length of the shortest secret. Guesses are not rate-limited.
 const secretBytesMin = 16
 
-// LoadSecret reads --cluster-secret-file, and follows its changes. Each line is a secret. The process sends the
-// first and accepts all, so that the secret can be replaced without an outage. The error is of kind failure.Config.
+// LoadSecret reads --cluster-secret-file, and follows its changes. Each line is a secret or a comment. The process
+// sends the first secret and accepts all, so that it can be replaced without an outage. The error is of kind
+// failure.Config.
 func (g *Guard) LoadSecret(path string, create bool, logger *slog.Logger) error {
 	if _, err := os.Stat(path); create && errors.Is(err, fs.ErrNotExist) {
 		if err := createSecret(path); err != nil {
@@ -56,17 +57,21 @@ func createSecret(path string) error {
 // parseSecrets returns the proof for each line. It is a hash, so that a header can carry a secret of any bytes.
 func parseSecrets(contents [][]byte) (proofs []string, _ error) {
 	const remedy = "write a random secret to it, for example with `openssl rand -hex 32`"
-	for line := range bytes.Lines(bytes.TrimPrefix(contents[0], []byte("\ufeff"))) {
-		switch secret := bytes.TrimSpace(line); {
+	lines, err := config.CredentialLines(contents[0])
+	if err != nil {
+		return nil, err
+	}
+	for _, secret := range lines {
+		switch {
 		case len(secret) >= secretBytesMin:
-			sum := sha256.Sum256(secret)
+			sum := sha256.Sum256([]byte(secret))
 			proofs = append(proofs, hex.EncodeToString(sum[:]))
 		case len(secret) > 0:
 			return nil, fmt.Errorf("it has a line of fewer than %d characters: %s", secretBytesMin, remedy)
 		}
 	}
 	if len(proofs) == 0 {
-		return nil, errors.New("it is empty: " + remedy)
+		return nil, errors.New("it is empty, or has only comments: " + remedy)
 	}
 	return proofs, nil
 }

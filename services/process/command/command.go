@@ -80,6 +80,8 @@ type Input struct {
 	Args []string
 	// Env is the environment, in which the ETCDCTL_ variables also have the values of their HOLDFAST_ equivalents.
 	Env []string
+	// ServerVariables has the names of the variables in Env that the server would read.
+	ServerVariables []string
 	// TLS has the server's TLS settings. It is nil except for RunWithSettings.
 	TLS *config.TLS
 	// ReadServerConfig returns the server's flags with the values in its configuration file. Those that the file sets

@@ -58,6 +58,7 @@ func (p Program) node(c Command, parent []string, settings *pflag.FlagSet, src c
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		src.Args = args
 		in := Input{Path: path, Env: src.Env, Stdout: cmd.OutOrStdout(), Stderr: cmd.ErrOrStderr()}
+		in.ServerVariables = p.Settings.Variables(src.Env)
 		switch call := (&call{Input: in, program: p, command: c}); {
 		case c.Declare != nil:
 			return c.withErrorCode(call.run(cmd.Context(), src))

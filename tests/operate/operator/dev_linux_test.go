@@ -105,6 +105,18 @@ func TestDevIgnoresOtherClusters(t *testing.T) {
 	}
 }
 
+// A user of the container expects these variables to protect it, as they do a server's.
+func TestDevOnAllInterfacesRefusesTheSettingsThatItWouldIgnore(t *testing.T) {
+	t.Parallel()
+	cmd := devCommand(t, "--listen-all", "--", "true")
+	cmd.Env = append(cmd.Env, "ETCD_ROOT_PASSWORD=secret", "HOLDFAST_AUDIT_LOG=audit", "ETCD_QUOTA_BACKEND_BYTES=1000000",
+		"ETCD_VERSION=3.7", "ETCD_SERVICE_HOST=10.0.0.1", "HOLDFAST_MEMBERS=1", "ETCD_NAME=")
+	dev := launch.Start(t, cmd, timeout)
+	require.Equal(t, 1, dev.ExitCode(t), dev.Output())
+	require.Contains(t, dev.Output(), "ignore ETCD_QUOTA_BACKEND_BYTES, ETCD_ROOT_PASSWORD, HOLDFAST_AUDIT_LOG:")
+	require.NotContains(t, dev.Output(), "secret")
+}
+
 func TestNothingOutlivesDev(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(pid int) error{
