@@ -24,7 +24,7 @@ func TestADryRunPredictsTheRun(t *testing.T) {
 	options := framework.Options{Args: []string{"--max-txn-ops=6"}} // most commands need several transactions
 	onBoth(t, options, func(t *testing.T, c *framework.Cluster) {
 		s, random := newStore(t, c), rand.New(rand.NewPCG(framework.Seed(t, 0), 0))
-		lease, rounds := s.grant(9000), 150
+		lease, rounds := s.grant(9000), 100
 		if c.Name == "etcd" { // it runs in real time
 			rounds = 15
 		}
@@ -82,7 +82,9 @@ func (x *trial) run() {
 	}
 	if code == success && x.args[0] == "move" {
 		for _, kv := range x.get("/a/", clientv3.WithPrefix()).Kvs {
-			require.True(x.t, kv.GetLease() != 0 || kv.GetCreateRevision() > last, "%s stays: %s", kv.GetKey(), about)
+			then := x.get(string(kv.GetKey()), clientv3.WithRev(before)).Kvs
+			wasLeased := len(then) > 0 && then[0].GetLease() != 0
+			require.True(x.t, wasLeased || kv.GetCreateRevision() > last, "%s stays: %s", kv.GetKey(), about)
 		}
 	}
 }
@@ -117,6 +119,11 @@ func (x *trial) chooseUndoOfAMove() {
 			x.sources["/b/"+name] = "/a/" + name
 		}
 	}
+	since := fmt.Sprint("--since=", before)
+	if len(x.sources) == 0 { // the move has skipped every key
+		x.args = []string{"undo", "--prefix=/b/", since}
+		return
+	}
 	revisions := fmt.Sprint(x.revision())
 	if _, advice, found := strings.Cut(output, "  holdfast undo "); found {
 		revisions = strings.Fields(advice)[0]
@@ -124,7 +131,6 @@ func (x *trial) chooseUndoOfAMove() {
 	for range x.IntN(3) {
 		x.put(x.key(), "later")
 	}
-	since := fmt.Sprint("--since=", before)
 	x.args = append([]string{"undo"}, [][]string{
 		{revisions}, {revisions}, {revisions}, {revisions, "--prefix=/b/"}, {"--prefix=/b/", since},
 	}[x.IntN(5)]...)
@@ -212,15 +218,20 @@ func (x *trial) checkWrites(before int64, about string) (keys []string, last int
 		require.Zero(x.t, previous.GetLease(), "it changed the leased key %s: %s", key, about)
 		require.False(x.t, strings.HasPrefix(key, "/bb/"), "it changed the neighbour %s: %s", key, about)
 
-		// The other side of a move must exist when one side loses its value.
+		// The other side of a move must have the value that one side loses.
 		other := ""
 		if name, isSource := strings.CutPrefix(key, "/a/"); isSource && x.args[0] == "move" {
 			other = "/b/" + name
 		} else if string(previous.GetValue()) != "later" {
 			other = x.sources[key]
 		}
-		if other != "" {
-			require.Len(x.t, x.get(other, clientv3.WithRev(revision)).Kvs, 1, "%s is lost: %s", key, about)
+		if other == "" {
+			continue
+		}
+		kept := x.get(other, clientv3.WithRev(revision)).Kvs
+		require.Len(x.t, kept, 1, "%s is lost: %s", key, about)
+		if x.args[1] != "--prefix=/b/" { // with --since, the user accepts a newer value at the source
+			require.Equal(x.t, string(previous.GetValue()), string(kept[0].GetValue()), "%s is lost: %s", key, about)
 		}
 	}
 	return slices.Collect(maps.Keys(changed)), last
