@@ -47,7 +47,8 @@ func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int6
 	rest, err := p.cluster.RestOfMove(ctx, parts)
 	if rest != nil {
 		return fmt.Errorf("nothing was changed: revision %d is a part of a larger move, which is taken back only "+
-			`whole; run the "holdfast undo" that the move has printed, whose list includes the revisions %s`,
+			`whole; run the "holdfast undo" that the move has printed, whose list seems to be %s; `+
+			"to take back only this revision, pass %[1]d-%[1]d",
 			history.Newest(parts).Revision, history.ListOf(rest))
 	}
 	return err

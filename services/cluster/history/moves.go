@@ -244,20 +244,27 @@ func (c *Cluster) RestOfMove(ctx context.Context, parts []Part) (revisions []int
 	const nearRevisions = 4096
 	from, to := prefixesOf(moved.source.Key(), moved.Key())
 	q := Query{Since: max(change.Revision-nearRevisions, 0), Until: min(change.Revision+nearRevisions, c.revision)}
+	atSource, err := c.changesIfReadable(ctx, Prefix(from), q)
+	if err != nil {
+		return nil, err
+	}
 	deleted := map[int64]int64{}
-	for _, prefix := range []string{from, to} {
-		q.Keys = Prefix(prefix)
-		for near, err := range c.Changes(ctx, q) {
-			if _, cut := errors.AsType[*CutError](err); cut || denied(err) {
-				break
-			} else if err != nil {
-				return nil, err
-			}
-			if prefix == from {
-				deleted[near.Revision] = near.Deleted
-			} else if puts := near.Created + near.Updated; puts > 0 && puts == deleted[near.Revision] {
-				revisions = append(revisions, near.Revision)
-			}
+	for _, near := range atSource {
+		deleted[near.Revision] = near.Deleted
+		switch refills := near.Deleted == 0 && near.Created >= descendingKeys; { // as between two moves
+		case refills && near.Revision < change.Revision:
+			q.Since = max(q.Since, near.Revision)
+		case refills:
+			q.Until = min(q.Until, near.Revision)
+		}
+	}
+	atDestination, err := c.changesIfReadable(ctx, Prefix(to), q)
+	if err != nil {
+		return nil, err
+	}
+	for _, near := range atDestination {
+		if puts := near.Created + near.Updated; puts > 0 && puts == deleted[near.Revision] {
+			revisions = append(revisions, near.Revision)
 		}
 	}
 	if len(revisions) <= 1 {
@@ -265,6 +272,20 @@ func (c *Cluster) RestOfMove(ctx context.Context, parts []Part) (revisions []int
 	}
 	slices.Sort(revisions)
 	return revisions, nil
+}
+
+// changesIfReadable returns the changes of some keys in a query's revisions, as far as they can be read.
+func (c *Cluster) changesIfReadable(ctx context.Context, keys api.Range, q Query) (changes []Change, _ error) {
+	q.Keys = keys
+	for change, err := range c.Changes(ctx, q) {
+		if _, cut := errors.AsType[*CutError](err); cut || denied(err) {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		changes = append(changes, change)
+	}
+	return changes, nil
 }
 
 // prefixesOf returns two keys without the end that they have in common, except for a part of it up to a slash.

@@ -180,6 +180,12 @@ func takesBackALargeMove(t *testing.T, s store, labels bool) {
 		want["/large/theirs"] = "kept"
 		s.put("/large/theirs", "kept")
 		s.run(success, "undo", revisions, "--yes")
+
+		second := s.revision() + 1
+		s.run(success, "move", "/large/old/", "/large/new/", "--yes")
+		revisions = fmt.Sprintf("%d-%d", second, s.revision())
+		require.Contains(t, s.run(failed, "undo", second, "--yes"), "seems to be "+revisions+";")
+		s.run(success, "undo", revisions, "--yes")
 	}
 	require.Equal(t, want, s.contents())
 }
