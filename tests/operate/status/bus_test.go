@@ -87,7 +87,8 @@ func TestStatusSaysWhyNoMessagesArrive(t *testing.T) {
 		}
 		nats := startNATS(t, oneAccount(`permissions: {publish: other, subscribe: other}`))
 		extra := map[string][]string{}
-		for name, user := range map[string]string{"n1": "node", "n2": "node", "n3": "node", "hub1": "hub", "lease1": "lease"} {
+		users := map[string]string{"n1": "node", "n2": "node", "n3": "node", "hub1": "hub", "lease1": "lease"}
+		for name, user := range users {
 			extra[name] = []string{"--nats-url", nats.url(user)}
 		}
 		c := framework.Split(t, framework.Options{Extra: extra, Without: []string{"nats", "hub2", "lease2"}})
