@@ -1597,10 +1597,8 @@ type Announcement struct {
 	MemberId uint64 `protobuf:"varint,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// Unset until the service has checked itself. Nodes omit it from Topology, where it would cause a broadcast for each change.
 	Health *ServiceHealth `protobuf:"bytes,8,opt,name=health,proto3" json:"health,omitempty"`
-	// The last announcement on this stream still holds, and no other field is set. A node of 0.9 is never sent this.
+	// The last announcement on this stream still holds, and no other field is set.
 	Unchanged bool `protobuf:"varint,9,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
-	// Set by every proxy, because a node of 0.9 refuses a proxy without it while auth is enabled.
-	EnforcesAuth bool `protobuf:"varint,15,opt,name=enforces_auth,json=enforcesAuth,proto3" json:"enforces_auth,omitempty"`
 	// A proxy's --trace-keys, which lease-services follow.
 	TraceKeys string `protobuf:"bytes,60,opt,name=trace_keys,json=traceKeys,proto3" json:"trace_keys,omitempty"`
 	// Set by a proxy that verifies client certificates: hashes that identify the CAs that it trusts. A certificate of
@@ -1609,12 +1607,8 @@ type Announcement struct {
 	// The proxy also serves the same clients without a certificate, as it does during a move to TLS.
 	CertificatesOptional bool        `protobuf:"varint,31,opt,name=certificates_optional,json=certificatesOptional,proto3" json:"certificates_optional,omitempty"`
 	OpenPorts            []*OpenPort `protobuf:"bytes,32,rep,name=open_ports,json=openPorts,proto3" json:"open_ports,omitempty"`
-	// Always set, because a node of 0.9 otherwise sends no members while Topology.lineage_pending is set.
-	AwaitsLineage bool `protobuf:"varint,16,opt,name=awaits_lineage,json=awaitsLineage,proto3" json:"awaits_lineage,omitempty"`
 	// The service's --zone.
 	Zone string `protobuf:"bytes,17,opt,name=zone,proto3" json:"zone,omitempty"`
-	// Always set, because a node of 0.9 otherwise never sends Topology.unchanged.
-	AcceptsUnchanged bool `protobuf:"varint,18,opt,name=accepts_unchanged,json=acceptsUnchanged,proto3" json:"accepts_unchanged,omitempty"`
 	// Further addresses of a service in the split system, for callers that cannot connect to the first.
 	OtherAddresses []string `protobuf:"bytes,19,rep,name=other_addresses,json=otherAddresses,proto3" json:"other_addresses,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -1714,13 +1708,6 @@ func (x *Announcement) GetUnchanged() bool {
 	return false
 }
 
-func (x *Announcement) GetEnforcesAuth() bool {
-	if x != nil {
-		return x.EnforcesAuth
-	}
-	return false
-}
-
 func (x *Announcement) GetTraceKeys() string {
 	if x != nil {
 		return x.TraceKeys
@@ -1749,25 +1736,11 @@ func (x *Announcement) GetOpenPorts() []*OpenPort {
 	return nil
 }
 
-func (x *Announcement) GetAwaitsLineage() bool {
-	if x != nil {
-		return x.AwaitsLineage
-	}
-	return false
-}
-
 func (x *Announcement) GetZone() string {
 	if x != nil {
 		return x.Zone
 	}
 	return ""
-}
-
-func (x *Announcement) GetAcceptsUnchanged() bool {
-	if x != nil {
-		return x.AcceptsUnchanged
-	}
-	return false
 }
 
 func (x *Announcement) GetOtherAddresses() []string {
@@ -2351,10 +2324,10 @@ type Topology struct {
 	Stalled bool `protobuf:"varint,28,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	// The leader has been unable to commit for 2 T.
 	WritesStalled bool `protobuf:"varint,29,opt,name=writes_stalled,json=writesStalled,proto3" json:"writes_stalled,omitempty"`
-	// The node's Holdfast version. 0.9 omits it, and reports it only in holdfast.status.v1.Node.Describe.
+	// The node's Holdfast version. A process that omits it is too old.
 	Release   string      `protobuf:"bytes,30,opt,name=release,proto3" json:"release,omitempty"`
 	OpenPorts []*OpenPort `protobuf:"bytes,31,rep,name=open_ports,json=openPorts,proto3" json:"open_ports,omitempty"`
-	// The publisher_run of the node's messages on the bus. 0.9 omits it.
+	// The publisher_run of the node's messages on the bus.
 	Run           uint64 `protobuf:"varint,32,opt,name=run,proto3" json:"run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4019,7 +3992,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12)\n" +
-	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xae\x05\n" +
+	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xf9\x04\n" +
 	"\fAnnouncement\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".holdfast.consensus.v1.ServiceKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -4029,18 +4002,15 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\aversion\x18\x06 \x01(\tR\aversion\x12\x1b\n" +
 	"\tmember_id\x18\a \x01(\x04R\bmemberId\x12<\n" +
 	"\x06health\x18\b \x01(\v2$.holdfast.consensus.v1.ServiceHealthR\x06health\x12\x1c\n" +
-	"\tunchanged\x18\t \x01(\bR\tunchanged\x12#\n" +
-	"\renforces_auth\x18\x0f \x01(\bR\fenforcesAuth\x12\x1d\n" +
+	"\tunchanged\x18\t \x01(\bR\tunchanged\x12\x1d\n" +
 	"\n" +
 	"trace_keys\x18< \x01(\tR\ttraceKeys\x12-\n" +
 	"\x12client_authorities\x18\x1e \x03(\x06R\x11clientAuthorities\x123\n" +
 	"\x15certificates_optional\x18\x1f \x01(\bR\x14certificatesOptional\x12>\n" +
 	"\n" +
-	"open_ports\x18  \x03(\v2\x1f.holdfast.consensus.v1.OpenPortR\topenPorts\x12%\n" +
-	"\x0eawaits_lineage\x18\x10 \x01(\bR\rawaitsLineage\x12\x12\n" +
-	"\x04zone\x18\x11 \x01(\tR\x04zone\x12+\n" +
-	"\x11accepts_unchanged\x18\x12 \x01(\bR\x10acceptsUnchanged\x12'\n" +
-	"\x0fother_addresses\x18\x13 \x03(\tR\x0eotherAddresses\"v\n" +
+	"open_ports\x18  \x03(\v2\x1f.holdfast.consensus.v1.OpenPortR\topenPorts\x12\x12\n" +
+	"\x04zone\x18\x11 \x01(\tR\x04zone\x12'\n" +
+	"\x0fother_addresses\x18\x13 \x03(\tR\x0eotherAddressesJ\x04\b\x0f\x10\x10J\x04\b\x10\x10\x11J\x04\b\x12\x10\x13R\renforces_authR\x0eawaits_lineageR\x11accepts_unchanged\"v\n" +
 	"\bOpenPort\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x14\n" +
 	"\x05admin\x18\x02 \x01(\bR\x05admin\x12B\n" +

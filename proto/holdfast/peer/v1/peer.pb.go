@@ -38,7 +38,7 @@ type Hello struct {
 	Lineage *uint64 `protobuf:"varint,6,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
 	// Set instead by a restored member whose generation has no number yet: that of the snapshot.
 	Predecessor *uint64 `protobuf:"varint,7,opt,name=predecessor,proto3,oneof" json:"predecessor,omitempty"`
-	// The sender's Holdfast version. 0.9 omits it.
+	// The sender's Holdfast version. A process that omits it is too old.
 	Release       string `protobuf:"bytes,8,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -487,7 +487,7 @@ type IdentifyResponse struct {
 	Hints *Hints `protobuf:"bytes,31,opt,name=hints,proto3" json:"hints,omitempty"`
 	// The member's wall clock, as a Unix time in milliseconds.
 	WallMs int64 `protobuf:"varint,32,opt,name=wall_ms,json=wallMs,proto3" json:"wall_ms,omitempty"`
-	// The member's Holdfast version. 0.9 omits it, and reports it only in holdfast.status.v1.Node.Describe.
+	// The member's Holdfast version. A process that omits it is too old.
 	Release       string `protobuf:"bytes,33,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -842,7 +842,7 @@ type LatencyReport struct {
 	// The sender has had little work and measured nothing slow for a while. Reports are less frequent while all
 	// voters say so.
 	Calm bool `protobuf:"varint,13,opt,name=calm,proto3" json:"calm,omitempty"`
-	// The sender keeps the previous distances when it receives a report without any. 0.9 does not.
+	// Always set, because a member of 0.10 otherwise repeats its distances in every report.
 	KeepsDistances bool `protobuf:"varint,14,opt,name=keeps_distances,json=keepsDistances,proto3" json:"keeps_distances,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

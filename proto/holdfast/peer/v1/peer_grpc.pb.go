@@ -41,7 +41,7 @@ type PeerClient interface {
 	// opens its streams.
 	Identify(ctx context.Context, in *IdentifyRequest, opts ...grpc.CallOption) (*IdentifyResponse, error)
 	// Monitor answers each request as Identify does, and both sides omit what has not changed. A sender asks once a
-	// second while its streams are open. 0.9 lacks this call, and is asked with Identify.
+	// second while its streams are open.
 	Monitor(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[IdentifyRequest, IdentifyResponse], error)
 	// Silence returns to a new leader how long ago the member last answered a heartbeat of an
 	// earlier leader. Any read-index round of such a leader that counted this member toward its quorum began
@@ -130,7 +130,7 @@ type PeerServer interface {
 	// opens its streams.
 	Identify(context.Context, *IdentifyRequest) (*IdentifyResponse, error)
 	// Monitor answers each request as Identify does, and both sides omit what has not changed. A sender asks once a
-	// second while its streams are open. 0.9 lacks this call, and is asked with Identify.
+	// second while its streams are open.
 	Monitor(grpc.BidiStreamingServer[IdentifyRequest, IdentifyResponse]) error
 	// Silence returns to a new leader how long ago the member last answered a heartbeat of an
 	// earlier leader. Any read-index round of such a leader that counted this member toward its quorum began

@@ -945,7 +945,7 @@ type TableSums struct {
 	AuthVersion   uint64                 `protobuf:"varint,1,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	Auth          uint32                 `protobuf:"fixed32,2,opt,name=auth,proto3" json:"auth,omitempty"`
 	LeaseSequence uint64                 `protobuf:"varint,3,opt,name=lease_sequence,json=leaseSequence,proto3" json:"lease_sequence,omitempty"`
-	// Always set. A member of 0.9 compares it only then.
+	// A checksum of the whole lease table. Always set.
 	AllLeases     *uint32 `protobuf:"fixed32,5,opt,name=all_leases,json=allLeases,proto3,oneof" json:"all_leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
