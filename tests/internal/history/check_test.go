@@ -306,6 +306,14 @@ func TestChecksAllow(t *testing.T) {
 			lost.Client, lost.Outcome, lost.Request = "c1", Unknown, Request{Then: []Action{{Kind: Delete, Key: "b"}}}
 			s.Add(lost)
 		},
+		"equal unknown deletes, of which the later one is recorded first": func(s *sample) {
+			later, read := at(268, 269), at(262, 264)
+			later.Client, later.Outcome = "c3", Unknown
+			later.Request = Request{Then: []Action{{Kind: Delete, Key: "a"}}}
+			read.Client, read.Request = "c4", Request{Serializable: true, Then: []Action{{Kind: Range, Key: "a"}}}
+			read.Response = Response{Revision: 9, Succeeded: true, Results: []Result{{}}}
+			s.ops = append([]Op{later, read}, s.ops...)
+		},
 		"hashes of different compactions": func(s *sample) { s.hashes[1].Compact, s.hashes[1].Hash = 3, 5 },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -170,6 +170,8 @@ func difference(before, after *State) (events []Event) {
 // unowned attributes each revision that no value or response explains to a delete of unknown
 // outcome or to the end of a lease.
 func (r *resolver) unowned() {
+	// Any of several equal deletes may be the cause. The one that was called first explains all that another would.
+	slices.SortStableFunc(r.lost, func(a, b *Op) int { return cmp.Compare(a.Call, b.Call) })
 	for i := range r.j.changes {
 		c := &r.j.changes[i]
 		if _, owned := r.out.owner[c.Revision]; owned {
