@@ -22,6 +22,20 @@ type contents struct {
 
 	entries  []entry
 	keyBytes int
+	// sections has the line of each nested mapping, by its path.
+	sections map[string]int
+}
+
+// addSection records a nested mapping. Most programs would drop the first of two that have the same path.
+func (c *contents) addSection(path string, line int) error {
+	if first, repeated := c.sections[path]; repeated {
+		return lineError(line, "the section %q is repeated from line %d", path, first)
+	}
+	c.sections[path] = line
+	if c.keyBytes += len(path); c.keyBytes > keyBytesMax {
+		return ErrTooLarge
+	}
+	return nil
 }
 
 func (c *contents) add(e entry) error {

@@ -156,7 +156,7 @@ func (p jsonParser) value(key string, line, depth int) error {
 		value, err := p.scalar()
 		return cmp.Or(err, p.contents.add(entry{key: key, value: value, line: line}))
 	}
-	if err := p.contents.checkNested(kind == '[', depth, line); err != nil {
+	if err := cmp.Or(p.contents.checkNested(kind == '[', depth, line), p.contents.addSection(key, line)); err != nil {
 		return err
 	}
 	return p.object(func(name string, line int) error { return p.value(join(key, name), line, depth+1) })
@@ -241,7 +241,8 @@ func (p jsonParser) scalar() (string, error) {
 func checkEtcdctl(members, kvs []entry, complete bool) error {
 	for _, m := range members {
 		if m.key == "more" && m.value == "true" || m.key == "count" && m.value != "0" && len(kvs) == 0 {
-			return lineError(m.line, "etcdctl has left out keys; run it without --limit and --count-only")
+			return lineError(m.line, "etcdctl has left out keys; run it without --limit, --count-only "+
+				"and filters such as --min-mod-rev")
 		}
 		if complete && m.key == "count" && m.value != strconv.Itoa(len(kvs)) {
 			return lineError(m.line, "etcdctl has left out keys, which --delete-extra would delete: it counts %q, "+

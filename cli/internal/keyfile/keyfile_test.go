@@ -304,3 +304,23 @@ func TestAFileRemembersWhichKeysWereLocks(t *testing.T) {
 		assert.Equal(t, map[string]bool{"/a": true, "/b": false, "/c": true}, leased, text)
 	}
 }
+
+// Each of these files is valid YAML or JSON, but does not mean what its author has intended.
+func TestADoubtfulFileIsRefused(t *testing.T) {
+	for _, c := range [][2]string{
+		{"{\n  // primary\n  \"host\": \"db\"\n}", "line 2: invalid JSON"},
+		{`{ /* primary */ "host": "db" }`, "line 1: invalid JSON"},
+		{`/* primary */ {"host": "db"}`, "line 1: invalid JSON"},
+		{"db: ''\n\u00a0\u00a0host: b\n", "line 2: the key starts with U+00A0"},
+		{"a: 1\n\ufeffb: 2\n", "line 2: the key starts with U+FEFF"},
+		{"db:\n  a: 1\ndb:\n  b: 2\n", `line 3: the section "db" is repeated from line 1`},
+		{"{\"db\": {\"a\": 1},\n\"db\": {\"b\": 2}}", `line 2: the section "db" is repeated from line 1`},
+		{"a: {x:1,y:2}", `line 1: "x:1" has no value`},
+		{"{x:1}", `line 1: "x:1" has no value`},
+		{"a: {placeholder}", `line 1: "placeholder" has no value`},
+		{"a: 1\ndb:\n#  host: b\n", `line 2: "db" has no value`},
+	} {
+		_, err := Read(strings.NewReader(c[0]), Options{Flatten: true, Complete: true})
+		assert.ErrorContains(t, err, c[1], c[0])
+	}
+}

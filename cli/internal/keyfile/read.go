@@ -82,8 +82,9 @@ func (f *File) Keys() iter.Seq2[*mvccpb.KeyValue, error] {
 	}
 }
 
-// jsonStart distinguishes JSON from YAML, whose flow style also starts with a bracket.
-var jsonStart = regexp.MustCompile(`^\s*(\{\s*"|\[\s*[{\]])`)
+// jsonStart distinguishes JSON from YAML, whose flow style also starts with a bracket. It includes JSON with
+// comments, which is then refused: YAML would take a comment for a part of a key.
+var jsonStart = regexp.MustCompile(`(?s)^\s*(/\*.*?\*/\s*|//[^\n]*\s*)*(\{\s*("|/[/*])|\[\s*[{\]])`)
 
 // Read reads a whole file. An error in its contents names the line.
 func Read(r io.Reader, options Options) (*File, error) {
@@ -93,7 +94,7 @@ func Read(r io.Reader, options Options) (*File, error) {
 	const bufferBytes = 64 << 10
 	buffered := bufio.NewReaderSize(in, bufferBytes)
 	start, _ := buffered.Peek(bufferBytes) // in keeps the error
-	c := &contents{Options: options}
+	c := &contents{Options: options, sections: map[string]int{}}
 	var err error
 	if jsonStart.Match(start) {
 		err = parseJSON(c, buffered, in.lineAt)

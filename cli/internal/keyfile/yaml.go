@@ -111,18 +111,32 @@ func (w *yamlWalker) mapping(n *yaml.Node, path string, depth int) error {
 	}
 	for _, m := range members {
 		e := entry{key: join(path, m.name), line: m.line}
-		if m.value.Kind == yaml.ScalarNode {
+		switch {
+		case isBlank(m.value) && w.isAmbiguous(n, m.name, depth):
+			err = lineError(m.line, `%q has no value; write "KEY: VALUE", with "" for an empty value`, m.name)
+		case m.value.Kind == yaml.ScalarNode:
 			if e.value, err = w.scalar(m.value, m.line); err == nil {
 				err = w.add(e)
 			}
-		} else if err = w.checkNested(m.value.Kind == yaml.SequenceNode, depth, m.line); err == nil {
-			err = w.mapping(m.value, e.key, depth+1)
+		default:
+			err = cmp.Or(w.checkNested(m.value.Kind == yaml.SequenceNode, depth, m.line), w.addSection(e.key, m.line))
+			if err == nil {
+				err = w.mapping(m.value, e.key, depth+1)
+			}
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// isAmbiguous reports whether a name without a value in a mapping may stand for something other than an empty value:
+// for a placeholder such as {name}, for a pair that lacks the space after its colon, or for a section whose keys are
+// commented out, and would be deleted.
+func (w *yamlWalker) isAmbiguous(mapping *yaml.Node, name string, depth int) bool {
+	inBraces := mapping.Style&yaml.FlowStyle != 0
+	return inBraces && (depth > 0 || strings.Contains(name, ":")) || w.Flatten && w.Complete
 }
 
 // members returns the members of a mapping. With Flatten they include those that "<<" merges into it, unless it has
@@ -139,6 +153,9 @@ func (w *yamlWalker) members(n *yaml.Node, depth int) (members []member, _ error
 		key, value := pair[0], cmp.Or(pair[1].Alias, pair[1])
 		isMerge := w.Flatten && key.Value == "<<" && key.Style == 0
 		switch {
+		case key.Style == 0 && startsInvisibly(key.Value): // as in pasted indentation, or in concatenated files
+			return nil, lineError(key.Line, "the key starts with %U; remove that character, or put the key in quotes",
+				[]rune(key.Value)[0])
 		case isBlank(value) && key.LineComment+value.LineComment != "":
 			return nil, lineError(key.Line, `the value is only a comment; quote it, or write "" for an empty value`)
 		case isMerge && value.Kind == yaml.SequenceNode:

@@ -26,7 +26,7 @@ func yamlNode(data []byte) *yaml.Node {
 	case strings.ContainsFunc(text, isInvisible): // only this style has escapes
 		n.Style = yaml.DoubleQuotedStyle
 	case !strings.Contains(text, "\n"):
-		if typed.MatchString(text) {
+		if typed.MatchString(text) || startsInvisibly(text) {
 			n.Style = yaml.DoubleQuotedStyle
 		}
 	case strings.TrimSpace(text) != strings.TrimSuffix(text, "\n"), text == "\n":
@@ -39,6 +39,12 @@ func yamlNode(data []byte) *yaml.Node {
 
 // isInvisible reports whether a character beyond ASCII could hide or reorder text in a review, as U+202E does.
 func isInvisible(r rune) bool { return r >= utf8.RuneSelf && !unicode.IsGraphic(r) }
+
+// startsInvisibly reports whether the first character of a text is a space or is invisible.
+func startsInvisibly(text string) bool {
+	first, _ := utf8.DecodeRuneInString(text)
+	return unicode.IsSpace(first) || isInvisible(first)
+}
 
 // standIn replaces two kinds of characters while the library writes an entry. One is the invisible ones, which the
 // library would not escape. The other is those beyond U+FFFF, such as an emoji. YAML allows them in every style, but
