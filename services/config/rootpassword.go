@@ -68,6 +68,8 @@ func (p *parser) readRootPassword(src Source) {
 	switch {
 	case password == "":
 		p.problem("%s is empty: give root a password, or remove the setting to run without auth", from)
+	case file != "" && strings.ContainsAny(password, "\r\n"):
+		p.problem("%s has several lines: keep only the password in that file, without comments", from)
 	case len(password) > passwordBytesMax:
 		p.problem("%s has %d bytes: use at most %d", from, len(password), passwordBytesMax)
 	case !utf8.ValidString(password):

@@ -15,6 +15,7 @@ func TestRootPassword(t *testing.T) {
 	files := map[string]string{
 		"pw": "from file\r\n", "blank": "\n", "long": strings.Repeat("x", 73), "binary": "\xff", "empty.yml": "{}",
 		"pw.yml": "initial-root-password-file: pw", "bom": "\ufefffrom file \r\n", "utf16": "\xff\xfep\x00w\x00\n\x00",
+		"comment": "# Ansible managed\nsecret\n",
 	}
 	read := func(name string) ([]byte, error) {
 		if text, ok := files[name]; ok {
@@ -42,6 +43,7 @@ func TestRootPassword(t *testing.T) {
 		{env: "HOLDFAST_ROOT_PASSWORD=secret", problem: "use ETCD_ROOT_PASSWORD"},
 		{args: flag + "missing", problem: "cannot read the file in --initial-root-password-file"},
 		{args: flag + "blank", problem: "the password in blank is empty"},
+		{args: flag + "comment", problem: "the password in comment has several lines"},
 		{args: flag + "long", problem: "has 73 bytes"},
 		{args: flag + "binary", problem: "not valid UTF-8"},
 	} {
