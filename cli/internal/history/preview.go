@@ -178,7 +178,7 @@ func (p *proposal) writeJSON(result applied) error {
 			return err
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(result.skipped)) { // these were created after the plan was made
+	for _, key := range slices.Sorted(maps.Keys(result.skipped)) { // clients wrote these after the plan was made
 		action := result.skipped[key]
 		if err := list.add(jsonStep{Action: p.verb(action), Key: []byte(key), Reason: p.reason(action)}); err != nil {
 			return err

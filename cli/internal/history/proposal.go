@@ -132,7 +132,7 @@ func (p *proposal) refusal(err error) error {
 	switch {
 	case isDenied:
 		return fmt.Errorf("nothing was changed: %w; %s", err, p.permissionAdvice())
-	case isNeighbour, errors.Is(err, history.ErrOnlyLeased):
+	case isNeighbour, errors.Is(err, history.ErrOnlyLeased), errors.Is(err, history.ErrMissingSlash):
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	return err

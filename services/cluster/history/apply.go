@@ -33,7 +33,8 @@ var ErrNotAtomic = errors.New("a move that deletes extra keys must move all keys
 // ApplyOptions are the settings of [Plan.Apply].
 type ApplyOptions struct {
 	// Skipped is called for each write that is not made, with the reason as its action. It is also called for each
-	// key that the plan would have deleted or moved, had a client not created it after the plan was made.
+	// key that the plan would have deleted or moved, had a client not created it after the plan was made, and for each
+	// key that needed no write until a client changed it.
 	Skipped func(Step)
 	// Wrote, if set, is called after each transaction with the outcome so far.
 	Wrote func(Outcome)

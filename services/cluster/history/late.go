@@ -11,11 +11,15 @@ import (
 )
 
 // reportLateKeys reports as skipped the keys that clients have created in the plan's swept ranges, between its read
-// and its last write. No condition of a write notices them, because the plan has no step for them.
+// and its last write, and the settled keys that they have changed. No condition of a write notices them, because the
+// plan has no step for them.
 func (w *writer) reportLateKeys(ctx context.Context) error {
 	p, o := w.plan, w.outcome
 	if o.Last-p.revision == int64(len(o.Revisions)) { // no other client has written meanwhile
 		return nil
+	}
+	if err := w.reportUnsettled(ctx); err != nil {
+		return err
 	}
 	late := map[string]bool{}
 	for _, keys := range p.swept {
@@ -42,10 +46,16 @@ func (w *writer) reportLateKeys(ctx context.Context) error {
 				continue
 			}
 		}
-		w.outcome.Counts[SkipConcurrent]++
-		w.options.Skipped(Step{Action: SkipConcurrent, Key: []byte(key)})
+		w.reportLate([]byte(key))
 	}
 	return nil
+}
+
+// reportLate records and reports a key that a client has written, and for which the plan has no step.
+func (w *writer) reportLate(key []byte) {
+	w.skipped[string(key)] = true
+	w.outcome.Counts[SkipConcurrent]++
+	w.options.Skipped(Step{Action: SkipConcurrent, Key: key})
 }
 
 // findCreated adds to found the keys of a range that other clients have created, and that were not reported yet.

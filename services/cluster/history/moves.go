@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"maps"
 	"slices"
 
 	"github.com/holdfastdb/holdfast/services/api"
@@ -163,48 +162,6 @@ func countKeys(parts []Part) (keys int64) {
 		keys += part.Change.Keys()
 	}
 	return keys
-}
-
-// checkMovedIn returns a *HalfMoveError if one of some revisions has moved a value into a range, where it still is,
-// and the source of that value is still missing.
-func (c *Cluster) checkMovedIn(ctx context.Context, keys api.Range, revisions map[int64]bool) error {
-	if len(revisions) == 0 {
-		return nil
-	}
-	sorted := slices.Sorted(maps.Keys(revisions))
-	onlyCopy := func(key *reversal) bool {
-		return revisions[key.revision()] && key.Now.GetModRevision() == key.revision() && key.source.Now == nil &&
-			Contains(keys, key.Key()) && !Contains(keys, key.source.Key())
-	}
-	checkChange := func(ranges api.Ranges, change Change) error {
-		relevant := slices.ContainsFunc(change.Revisions(), func(r int64) bool { return revisions[r] })
-		if !relevant || change.Deleted == 0 || IsUndo(change.Undo) { // the undo of a move has only returned the value
-			return nil
-		}
-		whole, err := Find(ctx, c, ranges, change.Revision)
-		if err != nil {
-			return err
-		}
-		half, err := c.findMoved(ctx, c, whole, onlyCopy)
-		if half != nil {
-			return c.halfMove(ctx, c, whole, half)
-		}
-		return err
-	}
-	return c.checkWidely(ctx, func(ranges api.Ranges) error {
-		for _, others := range without(ranges, keys) {
-			q := Query{Keys: others, Since: sorted[0] - 1, Until: sorted[len(sorted)-1], Overlapping: true}
-			for change, err := range c.Changes(ctx, q) {
-				if err == nil {
-					err = checkChange(ranges, change)
-				}
-				if _, cut := errors.AsType[*CutError](err); err != nil && !cut {
-					return err
-				}
-			}
-		}
-		return nil
-	})
 }
 
 // without returns the parts of the ranges that are outside a hole.

@@ -4,6 +4,8 @@ import (
 	"iter"
 	"math/rand/v2"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/services/api"
 )
@@ -120,6 +122,8 @@ type Plan struct {
 	// transfer is nil unless the plan is one.
 	transfer *Transfer
 	spool    spool
+	// settled has the wanted keys that need no write, each with a fingerprint as its value.
+	settled spool
 	// compared counts the keys, and writeBytes sums Step.bytes over the writes.
 	compared, writeBytes int64
 	task                 Task
@@ -163,11 +167,17 @@ func NewPlan(c *Cluster, options Options) *Plan {
 		options.Progress = func(string, int64) Task { return silent{} }
 	}
 	label := &historyv1.UndoLabel{Id: rand.Uint64() | 1, Progress: &historyv1.UndoProgress{}}
-	return &Plan{cluster: c, options: options, label: label, spool: spool{dir: options.TempDir}, task: silent{}}
+	return &Plan{
+		cluster: c, options: options, label: label, task: silent{},
+		spool: spool{dir: options.TempDir}, settled: spool{dir: options.TempDir},
+	}
 }
 
-// Close frees the plan's temporary file.
-func (p *Plan) Close() { p.spool.close() }
+// Close frees the plan's temporary files.
+func (p *Plan) Close() {
+	p.spool.close()
+	p.settled.close()
+}
 
 // Revision returns the revision at which a restore or a transfer has read the cluster.
 func (p *Plan) Revision() int64 { return p.revision }
@@ -250,11 +260,23 @@ func (p *Plan) count(action Action, d Difference, leaseTTL int64) Step {
 			p.Held++
 		}
 	}
+	settled := d.Then != nil && (action == Unchanged || action == Kept)
+	if settled && !p.options.Discard && !p.excludes(d.Now) {
+		step.Value = fingerprint(d.Now)
+	}
 	return step
 }
 
-// store appends a step to the plan, if it is a write or a skip.
+// excludes reports whether a key, which may be nil, does not count because of its lease.
+func (p *Plan) excludes(kv *mvccpb.KeyValue) bool {
+	return p.options.Leases == ExcludeLeases && kv.GetLease() != 0
+}
+
+// store appends a step to the plan, if it is a write, a skip or a settled key.
 func (p *Plan) store(step Step) error {
+	if !step.Action.Writes() && step.Value != nil {
+		return p.settled.add(step)
+	}
 	if step.Action.Writes() {
 		p.writeBytes += int64(step.bytes())
 		if step.bytes() > p.largest.bytes() {

@@ -16,7 +16,7 @@ type Restore struct {
 }
 
 // AddRestore adds the steps that give a prefix the state then, which must be a view of that prefix. It returns a
-// *NeighbourError for a deletion that was probably not meant, and a *HalfMoveError if it would discard a value that
+// *NeighbourError for a deletion that was probably not meant, and a *HalfMoveError if it would discard a key that
 // was moved into the prefix.
 func (p *Plan) AddRestore(ctx context.Context, then State, r Restore) (err error) {
 	defer p.endProgress()
@@ -31,7 +31,7 @@ func (p *Plan) AddRestore(ctx context.Context, then State, r Restore) (err error
 		return err
 	}
 	neighbours := newNeighbours(r.Prefix)
-	discarded := map[int64]bool{} // the revisions that wrote the values which the plan deletes or replaces
+	discarded := newDiscards(api.Ranges{keys}, &keys)
 	for d, err := range Compare(then.Scan(ctx), p.cluster.at(p.revision, keys).Scan(ctx)) {
 		if err != nil {
 			return err
@@ -40,9 +40,7 @@ func (p *Plan) AddRestore(ctx context.Context, then State, r Restore) (err error
 		if d.Then == nil && r.KeepExtra {
 			action = Kept
 		}
-		if action == Delete || action == Revert {
-			discarded[d.Now.GetModRevision()] = true
-		}
+		discarded.add(action, d.Now, then.Point().Revision)
 		neighbours.add(action, d)
 		if err := p.store(p.count(action, d, then.LeaseTTL(d.Then.GetLease()))); err != nil {
 			return err
@@ -52,5 +50,5 @@ func (p *Plan) AddRestore(ctx context.Context, then State, r Restore) (err error
 	if err := neighbours.check(); err != nil && neighbours.endsAtSeparator {
 		return err
 	}
-	return p.cluster.checkMovedIn(ctx, keys, discarded)
+	return discarded.check(ctx, p.cluster)
 }

@@ -113,13 +113,16 @@ func errIncomplete(change Change) error {
 // key that is no longer as the change left it. If source is a [Timeline], it also skips a key that was
 // deleted again, and returns a *GapError if that is unknown.
 //
-// It returns a *HalfMoveError if the parts have only one side of a move.
+// It returns a *HalfMoveError if the parts have only one side of a move, or if a later move has written a key
+// that the plan would discard.
 func (p *Plan) AddRevert(ctx context.Context, source Source, parts []Part) error {
 	defer p.endProgress()
 	if len(parts) == 0 {
 		return nil
 	}
+	discarded := newDiscards(nil, nil)
 	for _, part := range parts {
+		discarded.ranges = append(discarded.ranges, part.narrowed())
 		if part.Change.Undo.GetIncomplete() {
 			return errIncomplete(part.Change)
 		}
@@ -135,17 +138,25 @@ func (p *Plan) AddRevert(ctx context.Context, source Source, parts []Part) error
 	// The label also shows a move whose source the user may not read.
 	needsSources := !allKeys && newest.labelledAsMove() && !newest.resumed
 	r := reverter{cluster: p.cluster, source: source, leases: p.options.Leases, readsLater: true}
-	return r.walk(ctx, parts, func(group []*reversal) error {
+	err := r.walk(ctx, parts, func(group []*reversal) error {
 		if needsSources && !allPutsAreMoves(group) {
 			return &HalfMoveError{Revisions: ListOf([]int64{newest.Revision})}
 		}
 		for _, key := range group {
+			// If the key has a source, the plan returns its value there.
+			if key.source == nil && key.Now.GetModRevision() > key.revision() {
+				discarded.add(key.action, key.Now, key.revision())
+			}
 			if err := p.addReversal(key); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	return discarded.check(ctx, p.cluster)
 }
 
 // addReversal adds the step for a key. The source of a move is added with its destination.

@@ -104,7 +104,7 @@ var ErrOnlyLeased = errors.New("every key of the source has a lease, so the copy
 // past is nil. Both sides are then read at one revision.
 //
 // It returns ErrNoMatch if the source has no key, ErrNotAtomic if a move with DeleteExtra would skip one,
-// ErrOnlyLeased, and the errors of [Plan.AddImport].
+// ErrOnlyLeased, ErrMissingSlash, and the errors of [Plan.AddImport].
 func (p *Plan) AddCopy(ctx context.Context, t Transfer, past State) error {
 	defer p.endProgress()
 	readable := t.To
@@ -121,12 +121,16 @@ func (p *Plan) AddCopy(ctx context.Context, t Transfer, past State) error {
 		source = p.cluster.at(revision, t.keys(t.From))
 	}
 	found, copyable := false, p.options.Leases == IncludeLeases
+	names := renaming{from: t.From, to: t.To}
 	copies := func(yield func(*mvccpb.KeyValue, error) bool) {
 		for kv, err := range source.Scan(ctx) {
 			if err == nil {
+				err = names.check(kv.GetKey())
+			}
+			if err == nil {
 				found, copyable = true, copyable || kv.GetLease() == 0
 				kv = &mvccpb.KeyValue{
-					Key:   append([]byte(t.To), kv.GetKey()[len(t.From):]...),
+					Key:   names.target(kv.GetKey()),
 					Value: kv.GetValue(), Lease: kv.GetLease(), ModRevision: kv.GetModRevision(),
 				}
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
@@ -149,11 +150,68 @@ func TestARestoreFollowsTheRules(t *testing.T) {
 		restore.run(skipped, "backup", "restore")
 		restore.run(skipped, "backup", "restore", "--to-prefix=/copy/")
 		restore.run(success, "backup", "restore", "--exclude-leased")
+		restore.refuses(`would become "/copyconfig"`, "backup", "restore", "--to-prefix=/copy", "--delete-extra")
 		require.Equal(t, map[string]string{"/app/config": "1", "/copy/config": "1"}, s.contents())
 
 		s.run(success, "move", "/copy/config", "/app/moved", "--yes")
 		restore.refuses("taken back only whole", "backup", "restore", "--delete-extra")
 		s.put("/apple/config", "1")
 		s.refuses("would also delete", "backup", "restore", "--from", bucket, "--prefix=/app", "--delete-extra")
+	})
+}
+
+func TestAnUndoKeepsWhatALaterMoveHasWritten(t *testing.T) {
+	onBoth(t, framework.Options{}, func(t *testing.T, c *framework.Cluster) {
+		s := newStore(t, c)
+		s.fill("/old/", 2, 1)
+		want := s.contents()
+		s.run(success, "copy", "/old/", "/new/", "--delete-extra", "--yes")
+		copied := s.revision()
+		s.run(success, "move", "/old/", "/new/", "--yes")
+		moved := s.revision()
+		advice := fmt.Sprintf(`take it back with "holdfast undo %d"`, moved)
+		s.refuses(advice, "undo", copied)
+		s.fill("/new/", 2, 1)
+		s.refuses(advice, "undo", copied, "--prefix=/new/")
+		s.run(success, "undo", moved, "--yes")
+		s.run(success, "undo", copied, "--yes")
+		require.Equal(t, want, s.contents())
+	})
+}
+
+func TestLaterPutsDoNotHideAMove(t *testing.T) {
+	onBoth(t, framework.Options{}, func(t *testing.T, c *framework.Cluster) {
+		s := newStore(t, c)
+		s.put("/old/a", "1")
+		before := s.put("/old/b", "2")
+		s.run(success, "move", "/old/", "/new/", "--yes")
+		moved := s.revision()
+		s.put("/new/a", "9")
+		s.put("/new/b", "2")
+		s.refuses("taken back only whole", "undo", "--prefix=/new/", "--since", before)
+		s.refuses("taken back only whole", "undo", "/new/a", "--since", before)
+		s.run(success, "undo", "--prefix=/new/", "--since", moved, "--dry-run")
+		s.run(success, "undo", "--prefix=/", "--since", before, "--dry-run")
+
+		s.deletePrefix("/new/")
+		s.put("/new/a", "another key")
+		s.run(success, "undo", "--prefix=/new/", "--since", before, "--yes")
+	})
+}
+
+func TestAPrefixThatLacksItsSlashIsRefused(t *testing.T) {
+	onBoth(t, framework.Options{}, func(t *testing.T, c *framework.Cluster) {
+		s := newStore(t, c)
+		s.put("/app/a", "1")
+		s.put("/apple/config", "3")
+		const advice = "; end both prefixes with a slash"
+		for _, name := range []string{"copy", "move"} {
+			s.refuses(`would become "/svcle/config"`+advice, name, "/app", "/svc", "--prefix")
+			s.refuses(`would become "/svca"`+advice, name, "/app/", "/svc", "--prefix")
+			s.refuses(`would become "/svc//config"`+advice, name, "/apple", "/svc/", "--prefix")
+		}
+		s.run(success, "move", "/app/", "/svc-", "--prefix", "--yes")
+		s.run(success, "move", "/app", "/svc", "--prefix", "--yes")
+		require.Equal(t, map[string]string{"/svc-a": "1", "/svcle/config": "3"}, s.contents())
 	})
 }

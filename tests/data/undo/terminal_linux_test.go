@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -111,4 +112,31 @@ func TestAKeyThatIsCreatedDuringTheQuestionIsReported(t *testing.T) {
 	s.onTerminal(success, create("/new/x"), "import", file, "--only-missing")
 	require.Contains(t, s.onTerminal(skipped, create("/new/y"), "import", file, "--prefix=/new/", "--delete-extra"),
 		"skip     /new/y (a client")
+}
+
+func TestAChangeToAKeyThatNeededNoWriteIsReported(t *testing.T) {
+	t.Parallel()
+	s := standalone(t)
+	s.fill("/from/", 20, 1)
+	file := s.file(s.stdout(success, "export", "--prefix=/from/", "--strip-prefix"))
+	s.fill("/e/", 20, 1)
+	since := fmt.Sprint("--since=", s.revision())
+	for _, args := range [][]string{
+		{"import", file, "--add-prefix=/e/", "--delete-extra"},
+		{"import", file, "--add-prefix=/e/"},
+		{"import", file, "--add-prefix=/e/", "--only-missing"},
+		{"copy", "/from/", "/e/"},
+		{"undo", "--prefix=/e/", since},
+	} {
+		s.fill("/e/", 20, 1)
+		s.deletePrefix("/e/0000")
+		shown := s.onTerminal(skipped, func() string {
+			s.do(clientv3.OpDelete("/e/0001"), clientv3.OpPut("/e/0002", "during"), clientv3.OpPut("/e/0003", "3"))
+			return "y"
+		}, args...)
+		require.Contains(t, shown, "skip     /e/0001 (a client")
+		require.Equal(t, !slices.Contains(args, "--only-missing"), strings.Contains(shown, "/e/0002"), shown)
+		require.NotContains(t, shown, "/e/0003", "it still has the wanted value")
+		require.Equal(t, "0", s.under("/e/")["0000"])
+	}
 }
