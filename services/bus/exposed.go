@@ -3,9 +3,11 @@ package bus
 import (
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"net/url"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -55,7 +57,10 @@ func (b *natsBus) checkPrivacy(c *nats.Conn) {
 // an error if it has got no answer.
 func (b *natsBus) shutsOutStrangers(c *nats.Conn) (bool, error) {
 	stranger, err := b.connectAsStranger(c)
-	if isRefusal(err) {
+	if isHangUp(err) { // once, that may have been the timeout of a busy server
+		stranger, err = b.connectAsStranger(c)
+	}
+	if isRefusal(err) || isHangUp(err) {
 		return true, nil
 	} else if err != nil {
 		return false, err
@@ -108,6 +113,13 @@ func isRefusal(err error) bool {
 		return true
 	}
 	return errors.Is(err, nats.ErrAuthorization)
+}
+
+// isHangUp reports whether the server has closed a connection just after the TLS handshake. The alert about a missing
+// certificate can get lost that way, and a proxy in front of the server may send none.
+func isHangUp(err error) bool {
+	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
+	return closed && errors.Is(err, nats.ErrTLS)
 }
 
 // fixedDialer connects to one address, whatever a name resolves to.
