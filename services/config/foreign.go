@@ -10,7 +10,7 @@ var toolingVariable = regexp.MustCompile(
 // may share its environment with any other. Tests compare the list with the manual and the commands.
 const ownFlags = `
 advertise-peer-urls atomic-catch-up-bytes audit-log audit-log-maxbackups audit-log-maxsize auth-jwt-token auto-defrag
-at deletions follow
+add-prefix allow-empty at deletions exclude-leased file flatten follow only-missing strip-prefix
 auto-defrag-delay auto-defrag-free-bytes auto-defrag-free-percent auto-membership avoid-degraded-members bump-revision
 bus-cert-file bus-key-file bus-listen bus-trusted-ca-file bus-users-file cacert cert client-cert-allowed-cn
 can-stop cluster-secret-file create-cluster-secret wait

@@ -132,6 +132,9 @@ func TestEachVariableIsObeyedOrNamed(t *testing.T) {
 			if flag.Name == "encryption-key-file" && flags.Lookup("from") != nil {
 				args = append(slices.Clone(path), "--from=backup")
 			}
+			if flag.Name == "add-prefix" && flags.Lookup("file") != nil {
+				args = append(slices.Clone(path), "--file=keys.yaml")
+			}
 			o := try(t, []string{name + "=" + value}, args...)
 			if o.err != nil || slices.Contains(forcing, flag.Name) {
 				require.ErrorContains(t, o.err, name)
