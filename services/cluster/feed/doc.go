@@ -7,7 +7,7 @@
 //   - It is late if, for T, none of its messages has reached the position that the service knew just before.
 //
 // The Follower also leaves the bus as soon as that reports a disconnect, and returns once it has worked for a second.
-// Follower.BusLink tells the operator if it stays silent although the cluster has a leader.
+// Follower.BusLink reports a problem if it stays silent although the cluster has a leader.
 //
 // Messages are passed on as they arrive, from both sources at once during a switch. The service must drop
 // duplicates, and detect and fill gaps.
